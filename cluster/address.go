@@ -98,8 +98,7 @@ func (l *leader) checkCopy(ctx context.Context, req JoinRequest, self *raftstore
 		return nil
 	}
 	err := fmt.Errorf("%w: node %s is running at %s, and the process at %s uses a copy of its data directory: "+
-		"stop one of them",
-		ErrMemberExists, req.NodeID, runsAt, req.Address)
+		"stop one of them", ErrMemberExists, req.NodeID, runsAt, req.Address)
 	l.notices.logEvery(l.time.alarm, hclog.Error, "copy of "+req.NodeID,
 		"two processes run as the same member", "error", err)
 	return err

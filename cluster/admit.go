@@ -32,8 +32,8 @@ func (m *Manager) Join(ctx context.Context, req JoinRequest) (JoinResponse, erro
 	if req.Incarnation != "" && m.cfg.requiresTLS() {
 		return JoinResponse{}, &InvalidError{
 			Field: "incarnation",
-			Why: "is not authenticated: the nodes of this cluster use TLS and join over " +
-				"their Raft port; give the node tls.cluster_key_file or a certificate, see docs/guides/node-tls.md",
+			Why: "is not authenticated: the nodes of this cluster use TLS and join over their Raft port; " +
+				"give the node tls.cluster_key_file or a certificate, see docs/guides/node-tls.md",
 		}
 	}
 	return m.join(ctx, req)
@@ -206,7 +206,8 @@ func (l *leader) admit(
 		} else if req.Incarnation == "" {
 			event = "admit"
 		}
-		if err := l.audit(event, req.NodeID, req.Address, l.store.AddNonvoter(ctx, req.NodeID, req.Address)); err != nil {
+		err := l.store.AddNonvoter(ctx, req.NodeID, req.Address)
+		if err := l.audit(event, req.NodeID, req.Address, err); err != nil {
 			return raftstore.UnknownIf(changed, fmt.Errorf("adding node %s: %w", req.NodeID, err))
 		}
 		changed = true

@@ -34,7 +34,8 @@ func (m *Manager) announceLoop(ctx context.Context) {
 				wait = m.time.idle
 			}
 		default:
-			if v := m.votes.decided(); v.has(m.cfg.NodeID, m.store.Incarnation()) && v.ClusterID == m.store.ClusterID() {
+			v := m.votes.decided()
+			if v.has(m.cfg.NodeID, m.store.Incarnation()) && v.ClusterID == m.store.ClusterID() {
 				// some members may not have received the value; sending it again is harmless
 				m.bootstrapper.notifyMembers(ctx, v)
 			}
@@ -75,8 +76,8 @@ func (m *Manager) announce(ctx context.Context) (settled bool) {
 		m.remember(records)
 	}
 	rec := records[m.cfg.NodeID]
-	if rec != nil && rec.RaftAddress == m.cfg.RaftAddr && rec.ApiAddress == m.cfg.APIAddr &&
-		rec.Incarnation == m.store.Incarnation() {
+	sameAddresses := rec != nil && rec.RaftAddress == m.cfg.RaftAddr && rec.ApiAddress == m.cfg.APIAddr
+	if sameAddresses && rec.Incarnation == m.store.Incarnation() {
 		return true
 	}
 	resp, err := m.join(ctx, m.announcement(true))
@@ -118,8 +119,8 @@ func (m *Manager) announceTo(ctx context.Context, s foundNode) bool {
 	var resp JoinResponse
 	var err error
 	if m.bindsIDs {
-		resp, err = call[JoinResponse](jctx, m.peers, s.status.LeaderID, s.status.LeaderAddr, methodJoin,
-			m.announcement(true))
+		req := m.announcement(true)
+		resp, err = call[JoinResponse](jctx, m.peers, s.status.LeaderID, s.status.LeaderAddr, methodJoin, req)
 		if !m.members.has(s.status.LeaderID) {
 			m.store.AskMember(jctx, s.status.NodeID, s.status.Address) // it may have a new address
 			return false

@@ -97,7 +97,8 @@ func (b *bootstrapper) adopt(resp JoinResponse) error {
 func (b *bootstrapper) notifyMembers(ctx context.Context, value *BootstrapValue) {
 	addrs := slices.Clone(b.cfg.Join) // a certificate may have only the join name
 	for _, v := range value.Members {
-		if _, err := baseURL(v.APIAddress); err == nil && v.ID != b.cfg.NodeID && !slices.Contains(addrs, v.APIAddress) {
+		_, err := baseURL(v.APIAddress)
+		if err == nil && v.ID != b.cfg.NodeID && !slices.Contains(addrs, v.APIAddress) {
 			addrs = append(addrs, v.APIAddress)
 		}
 	}

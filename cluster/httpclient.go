@@ -132,8 +132,8 @@ const NodeProtocol = "konsul-node"
 func (h *httpClient) status(ctx context.Context, e endpoint, out *Status) (conn net.Conn, err error) {
 	var raw net.Conn
 	trace := &httptrace.ClientTrace{GotConn: func(got httptrace.GotConnInfo) { raw = got.Conn }}
-	req, err := http.NewRequestWithContext(httptrace.WithClientTrace(ctx, trace), http.MethodGet,
-		e.base+"/cluster/status", nil)
+	traced := httptrace.WithClientTrace(ctx, trace)
+	req, err := http.NewRequestWithContext(traced, http.MethodGet, e.base+"/cluster/status", nil)
 	if err != nil {
 		return nil, fmt.Errorf("asking %s: %w", e.base, err)
 	}

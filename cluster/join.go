@@ -70,10 +70,10 @@ func formed(v discovery) []foundNode {
 // are an error of the configuration, because this node could join the wrong one.
 func (m *Manager) joinAny(ctx context.Context, nodes []foundNode) error {
 	for _, s := range nodes[1:] {
-		if s.status.ClusterID != nodes[0].status.ClusterID && s.status.ClusterID != "" &&
-			nodes[0].status.ClusterID != "" {
-			return fmt.Errorf("the join addresses lead to different clusters: %s is in %s, %s in %s: %w", nodes[0].base,
-				nodes[0].status.ClusterID, s.base, s.status.ClusterID, raftstore.ErrWrongCluster)
+		first, other := nodes[0].status.ClusterID, s.status.ClusterID
+		if first != "" && other != "" && first != other {
+			return fmt.Errorf("the join addresses lead to different clusters: %s is in %s, %s in %s: %w",
+				nodes[0].base, first, s.base, other, raftstore.ErrWrongCluster)
 		}
 	}
 	var last error

@@ -28,7 +28,8 @@ func (*Manager) Describe(ch chan<- *prometheus.Desc) {
 // Collect implements prometheus.Collector. It asks the members, for at most a second. A node that
 // is not a member reports only its clock.
 func (m *Manager) Collect(ch chan<- prometheus.Metric) {
-	ch <- prometheus.MustNewConstMetric(clockDesc, prometheus.GaugeValue, float64(m.cfg.Clock().UnixMilli())/1000) //nolint:forbidigo // a date
+	now := float64(m.cfg.Clock().UnixMilli()) / 1000 //nolint:forbidigo // a date
+	ch <- prometheus.MustNewConstMetric(clockDesc, prometheus.GaugeValue, now)
 	if !m.Joined() {
 		return
 	}

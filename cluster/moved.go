@@ -55,8 +55,8 @@ func (r *redirector) redirect(ctx context.Context, member raftstore.Server, addr
 			"a member does not respond at its new address", "member", member.ID, "address", addr, "error", err)
 	case directory != "" && info.Incarnation != directory:
 		r.notices.log(hclog.Warn, "other directory "+member.ID,
-			"ignoring a node that has the id of a member and another data directory", "member", member.ID,
-			"address", addr)
+			"ignoring a node that has the id of a member and another data directory",
+			"member", member.ID, "address", addr)
 	case info.Address == addr && !info.Removed:
 		r.log.Info("found a member at a new address",
 			"member", member.ID, "address", addr, "old_address", member.Address)

@@ -104,13 +104,12 @@ func (m *Manager) joinOfNonMember(ctx context.Context, from string, body []byte)
 // registerForming registers the methods that nodes call before they share a cluster. A node may
 // only send requests in its own name.
 func (m *Manager) registerForming(s *peer.Server) {
-	s.HandleForming(methodVote, peer.Small(longestCall),
-		forItself(m.bootstrapper.agree, func(r BootstrapRequest) string { return r.From }))
-	s.HandleForming(methodStatus, peer.Small(longestCall), handler(func(context.Context, none) (Status, error) {
-		return m.ownStatus(), nil
-	}))
-	s.HandleForming(methodEnter, peer.Small(longestCall),
-		forItself(byNode(m.join), func(r JoinRequest) string { return r.NodeID }))
+	vote := forItself(m.bootstrapper.agree, func(r BootstrapRequest) string { return r.From })
+	status := handler(func(context.Context, none) (Status, error) { return m.ownStatus(), nil })
+	enter := forItself(byNode(m.join), func(r JoinRequest) string { return r.NodeID })
+	s.HandleForming(methodVote, peer.Small(longestCall), vote)
+	s.HandleForming(methodStatus, peer.Small(longestCall), status)
+	s.HandleForming(methodEnter, peer.Small(longestCall), enter)
 }
 
 // byNode refuses a join without a directory id, which would count as the request of an operator.

@@ -46,9 +46,8 @@ func CheckVoters(peers []Peer) error {
 			faults = append(faults,
 				p.ID+" is far behind the leader: wait until it has caught up, or check its network and disk")
 		default:
-			faults = append(faults,
-				fmt.Sprintf("%s does not follow the leader: see `konsul cluster status --http-addr %s`",
-					p.ID, p.APIAddress))
+			faults = append(faults, fmt.Sprintf(
+				"%s does not follow the leader: see `konsul cluster status --http-addr %s`", p.ID, p.APIAddress))
 		}
 	}
 	if len(faults) == 0 {

@@ -95,9 +95,14 @@ func (h hostHandlers) change(r *api.Request) error {
 		KeepTags:       in.KeepTags,
 		Failed:         in.Failed,
 	}
+	given := 0
+	for _, size := range []int{len(in.Instance), len(in.Check), len(in.RemoveInstance), len(in.RemoveCheck)} {
+		if size > 0 {
+			given++
+		}
+	}
 	var err error
-	switch given := min(len(in.Instance), 1) + min(len(in.Check), 1) + min(len(in.RemoveInstance), 1) +
-		min(len(in.RemoveCheck), 1); {
+	switch {
 	case given != 1:
 		return apierror.BadRequest("a change has exactly one of instance, check, remove_instance and remove_check")
 	case in.Instance != nil:

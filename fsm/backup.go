@@ -108,8 +108,10 @@ func (f *FSM) LastChange() uint64 {
 // f.mu is held.
 func (f *FSM) noteChanges(changes []history.Change) {
 	for _, c := range changes {
-		if !bytes.Equal(c.Key, keys.TimeKey()) && !bytes.Equal(c.Key, keys.BackupsKey()) &&
-			!bytes.Equal(c.Key, keys.AnnotationKey()) {
+		bookkeeping := bytes.Equal(c.Key, keys.TimeKey()) ||
+			bytes.Equal(c.Key, keys.BackupsKey()) ||
+			bytes.Equal(c.Key, keys.AnnotationKey())
+		if !bookkeeping {
 			f.changed = max(f.changed, f.applied)
 			return
 		}

@@ -93,8 +93,8 @@ func revokeDenied(tx *entryTx, all *record.Acl, m *command.Acl, before []string)
 			return err
 		}
 	}
-	ids, err := findTokens(tx, []byte(acl.LoginPrefix(m.Id)), command.MaxTokens,
-		func(t *record.AclToken) bool { return added[t.Name] })
+	isAdded := func(t *record.AclToken) bool { return added[t.Name] }
+	ids, err := findTokens(tx, []byte(acl.LoginPrefix(m.Id)), command.MaxTokens, isAdded)
 	if err != nil {
 		return err
 	}

@@ -124,8 +124,8 @@ func problems(s wire.Status, h wire.Health, members []member) (all []problem) {
 			all = append(all, problem{
 				Text: "Node " + p.Name + " is unreachable. Restart it, or check its network. " +
 					"It then catches up by itself.",
-				LastResort: "Removing " + p.Name + " cannot be undone: it can only return with an empty data directory. " +
-					"The command takes its id:",
+				LastResort: "Removing " + p.Name + " cannot be undone: " +
+					"it can only return with an empty data directory. The command takes its id:",
 				Command: "konsul cluster leave " + p.ID,
 			})
 		case p.Diverged:

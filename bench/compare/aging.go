@@ -82,8 +82,8 @@ func (a *aging) start(ctx context.Context, name string, bucketEnv []string) (sys
 	case "konsul", afterBackup:
 		return startKonsul(ctx, &a.cfg, dir, name, false)
 	case withIncrements:
-		return startKonsul(ctx, &a.cfg, dir, name, false,
-			append(bucketEnv, "KONSUL_BACKUP_DESTINATION="+destination)...)
+		env := append(bucketEnv, "KONSUL_BACKUP_DESTINATION="+destination)
+		return startKonsul(ctx, &a.cfg, dir, name, false, env...)
 	case "etcd":
 		if a.cfg.etcdClient == nil {
 			return nil, errors.New("this command has no etcd client: use `make bench`")

@@ -165,7 +165,8 @@ func (c *continuousRun) measure(ctx context.Context) error {
 // awaitChain writes a last key, and returns the backups when they include it.
 func (c *continuousRun) awaitChain(ctx context.Context) (chain backup.Catalog, err error) {
 	var put client.PutResult
-	if err := c.saving.request(ctx, http.MethodPut, c.saving.leader+"/kv/last", map[string]string{"value": "1"}, &put); err != nil {
+	body := map[string]string{"value": "1"}
+	if err := c.saving.request(ctx, http.MethodPut, c.saving.leader+"/kv/last", body, &put); err != nil {
 		return nil, err
 	}
 	store, err := backup.NewStore(destination, backup.StoreOptions{})

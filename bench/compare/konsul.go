@@ -118,7 +118,11 @@ func (k *konsul) secure(dir string, hosts []string) ([]string, error) {
 	token := filepath.Join(dir, "token")
 	k.token = strings.TrimSpace(harness.NewSecret())
 	k.management = k.token
-	if err := errors.Join(os.WriteFile(secret, []byte(harness.NewSecret()), 0o600), os.WriteFile(token, []byte(k.token), 0o600)); err != nil {
+	err = errors.Join(
+		os.WriteFile(secret, []byte(harness.NewSecret()), 0o600),
+		os.WriteFile(token, []byte(k.token), 0o600),
+	)
+	if err != nil {
 		return nil, err
 	}
 	return []string{
@@ -136,7 +140,8 @@ func (k *konsul) restrict(ctx context.Context) error {
 	var token struct {
 		Secret string `json:"secret"`
 	}
-	if err := k.request(ctx, http.MethodPost, k.leader+"/acl/tokens", map[string]any{"policies": []string{"bench"}}, &token); err != nil {
+	body := map[string]any{"policies": []string{"bench"}}
+	if err := k.request(ctx, http.MethodPost, k.leader+"/acl/tokens", body, &token); err != nil {
 		return err
 	}
 	k.token = token.Secret
@@ -205,8 +210,8 @@ type konsulTarget struct{ *loadgen.HTTPTarget }
 // Swap implements Target.
 func (t konsulTarget) Swap(ctx context.Context, key, index uint64, value []byte) (uint64, error) {
 	name := t.KeyName(key)
-	result, err := t.Client.Txn().If(client.CompareModifyIndex(name, "=", index)).Then(client.OpSet(name,
-		value)).Commit(ctx)
+	unchanged := client.CompareModifyIndex(name, "=", index)
+	result, err := t.Client.Txn().If(unchanged).Then(client.OpSet(name, value)).Commit(ctx)
 	if err == nil && !result.Succeeded {
 		return 0, ErrCompareFailed
 	}

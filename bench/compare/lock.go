@@ -82,8 +82,8 @@ func runLock(ctx context.Context, args []string, etcd EtcdClient) (err error) {
 	}
 	fmt.Printf("\n%d contenders hold the lock for %v; medians of %d x %v.\n\n",
 		r.contenders, r.hold, r.repetitions, r.duration)
-	fmt.Println("| session | system | hand-overs/s | log entries | servers' CPU, " +
-		"us | CPU to etcd's | hand-overs to one contender |")
+	fmt.Println("| session | system | hand-overs/s | log entries | servers' CPU, us | CPU to etcd's " +
+		"| hand-overs to one contender |")
 	fmt.Println("|---|---|--:|--:|--:|--:|--:|")
 	if err := r.compare(ctx, all, "one for each lock", false); err != nil {
 		return err

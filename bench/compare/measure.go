@@ -53,8 +53,8 @@ type member struct {
 }
 
 func (m measurement) String() string {
-	return fmt.Sprintf("%-13s %-14s %4d callers  #%d  %8.0f ops/s  %6.1f us of servers' CPU per op  p99 %d us  %d "+
-		"MB  %d failed",
+	return fmt.Sprintf("%-13s %-14s %4d callers  #%d  %8.0f ops/s  %6.1f us of servers' CPU per op  "+
+		"p99 %d us  %d MB  %d failed",
 		m.System, m.Workload, m.Clients, m.Repetition, m.OpsPerSec, m.ServerCPU, m.P99, m.Memory.Resident/1e6, m.Failed)
 }
 
@@ -188,7 +188,8 @@ func (t trial) run(ctx context.Context, load loadgen.Config) (measurement, error
 		return measurement{}, fmt.Errorf("no operation succeeded: %s", r.LastError)
 	}
 	ops := float64(r.Succeeded)
-	m := measurement{System: s.name(),
+	m := measurement{
+		System:      s.name(),
 		Workload:    t.workload,
 		Clients:     t.clients,
 		Repetition:  t.repetition,

@@ -103,7 +103,8 @@ func (k *konsul) demote(ctx context.Context) error {
 		if !slices.Contains(k.nonVoters(), k.scheme()+host+":8500") {
 			continue
 		}
-		if _, err := c.Cluster().Join(ctx, client.JoinRequest{NodeID: p.ID, Address: p.Address, Voter: new(false)}); err != nil {
+		demotion := client.JoinRequest{NodeID: p.ID, Address: p.Address, Voter: new(false)}
+		if _, err := c.Cluster().Join(ctx, demotion); err != nil {
 			return fmt.Errorf("taking the vote of %s away: %w", p.Address, err)
 		}
 		voters--

@@ -52,7 +52,8 @@ func hostsFor(instances int) int { return min(instances/20, 5000) }
 func onHost(host, service, id string, number int, status string) string {
 	return fmt.Sprintf(`{"Node":%[1]q,"Address":"10.255.0.1","Service":{"Service":%[2]q,"ID":%[3]q,%[4]s},
 		"Checks":[{"CheckID":"alive","Name":"alive","Status":"passing"},
-		{"CheckID":"service:%[3]s","Name":"up","ServiceID":%[3]q,"Status":%[5]q}]}`, host, service, id, details(number), status)
+		{"CheckID":"service:%[3]s","Name":"up","ServiceID":%[3]q,"Status":%[5]q}]}`,
+		host, service, id, details(number), status)
 }
 
 // onAgent returns the body of agent/service/register for an instance with a TTL check.
@@ -204,8 +205,8 @@ func (r *registry) comeAndGo(ctx context.Context, client int) (int, error) {
 
 func (r *registry) session(ctx context.Context, client int) (int, error) {
 	i := 2 * client
-	a, err := r.send(ctx, i, http.MethodPut, "/v1/session/create",
-		fmt.Sprintf(`{"TTL":"1m","ServiceChecks":[{"ID":"service:i%d"}]}`, i))
+	body := fmt.Sprintf(`{"TTL":"1m","ServiceChecks":[{"ID":"service:i%d"}]}`, i)
+	a, err := r.send(ctx, i, http.MethodPut, "/v1/session/create", body)
 	if err != nil {
 		return 0, err
 	}

@@ -134,14 +134,15 @@ func report(cfg *config, systems []system, all []measurement) error {
 	for _, s := range systems {
 		versions[s.name()] = s.version()
 	}
-	js, err := json.MarshalIndent(map[string]any{
+	results := map[string]any{
 		"versions":     versions,
 		"cpus":         runtime.NumCPU(),
 		"value_size":   cfg.valueSize,
 		"keys":         cfg.keys,
 		"seconds":      cfg.duration.Seconds(),
 		"measurements": all,
-	}, "", "  ")
+	}
+	js, err := json.MarshalIndent(results, "", "  ")
 	if err != nil {
 		return err
 	}
@@ -200,8 +201,8 @@ func medianTable(w io.Writer, cfg *config, systems []system, all []measurement) 
 				}
 				fmt.Fprintf(w, "| %s | %d | %s | %.0f | %.1f | %.1f | %s | %s | %s | %d | %d | %.0f | %d |\n",
 					name, clients, s.name(),
-					m.OpsPerSec, m.ServerCPU, m.GenCPU, ms(m.P50), ms(m.P99), ms(m.P999), m.Memory.Resident/1e6,
-					m.Memory.Anonymous/1e6, m.Written, m.Failed)
+					m.OpsPerSec, m.ServerCPU, m.GenCPU, ms(m.P50), ms(m.P99), ms(m.P999),
+					m.Memory.Resident/1e6, m.Memory.Anonymous/1e6, m.Written, m.Failed)
 			}
 		}
 	}

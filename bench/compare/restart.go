@@ -166,8 +166,8 @@ func (r *restart) start(
 	}
 	begin := time.Now()
 	log := filepath.Join(dir, "log")
-	p, err := harness.StartProcess(n.argv(dir),
-		append([]string{"PATH=" + os.Getenv("PATH"), "HOME=" + dir}, n.env(dir)...), dir, log)
+	env := append([]string{"PATH=" + os.Getenv("PATH"), "HOME=" + dir}, n.env(dir)...)
+	p, err := harness.StartProcess(n.argv(dir), env, dir, log)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -247,8 +247,8 @@ type etcdNode struct{}
 func (etcdNode) argv(dir string) []string {
 	client, peer := "http://"+etcdRestart+":2379", "http://"+etcdRestart+":2380"
 	return []string{
-		"etcd", "--name", "m1", "--data-dir", filepath.Join(dir, "data"), "--listen-client-urls", client,
-		"--advertise-client-urls", client,
+		"etcd", "--name", "m1", "--data-dir", filepath.Join(dir, "data"),
+		"--listen-client-urls", client, "--advertise-client-urls", client,
 		"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--initial-cluster", "m1=" + peer,
 		"--quota-backend-bytes", strconv.Itoa(32 << 30), "--max-txn-ops", "4096", "--log-level", "error",
 	}

@@ -133,8 +133,11 @@ func (f *hostFlags) run(ctx context.Context, p program, output logOutput) error 
 		runtime.GOMAXPROCS(hostProcessors)
 	}
 	f.Metrics = prometheus.NewRegistry()
-	f.Metrics.MustRegister(collectors.NewGoCollector(),
-		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}), output.metric())
+	f.Metrics.MustRegister(
+		collectors.NewGoCollector(),
+		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
+		output.metric(),
+	)
 	f.Version, f.Revision = programVersion(), revision()
 	// A forwarded request has a second connection. The checks and the file need descriptors, too.
 	f.API.MaxConnections = min(fair.MaxConnections()/2, hostConnections)

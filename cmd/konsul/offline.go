@@ -91,8 +91,9 @@ func recoverCommand(node localNode) *cobra.Command {
 			"With --skip, disable a log entry that makes every node exit at startup. Stop\n" +
 			"all nodes, and skip the same entry on each. The command refuses an entry that\n" +
 			"the node can apply.",
-		Example: "  konsul cluster recover --data-dir /var/lib/konsul/data --dry-run\n  konsul cluster recover " +
-			"--data-dir /var/lib/konsul/data\n  konsul cluster recover --data-dir /var/lib/konsul/data --skip 104211",
+		Example: "  konsul cluster recover --data-dir /var/lib/konsul/data --dry-run\n" +
+			"  konsul cluster recover --data-dir /var/lib/konsul/data\n" +
+			"  konsul cluster recover --data-dir /var/lib/konsul/data --skip 104211",
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			switch skips := cmd.Flags().Changed("skip"); {
@@ -101,10 +102,11 @@ func recoverCommand(node localNode) *cobra.Command {
 			case skips && (skip == 0 || raftAddr != "" || o.dryRun):
 				return cli.Usage(cmd, "--skip needs an index above 0, and excludes --raft-addr and --dry-run")
 			}
-			for _, name := range []string{
-				"http-addr", "token-file", "login-rule", "jwt-file", "timeout", "cacert", "client-cert", "client-key",
-				"tls-server-name",
-			} {
+			clientFlags := []string{
+				"http-addr", "token-file", "login-rule", "jwt-file", "timeout",
+				"cacert", "client-cert", "client-key", "tls-server-name",
+			}
+			for _, name := range clientFlags {
 				if cmd.Flags().Changed(name) {
 					return cli.Usage(cmd, "--%s does not apply to this command, which contacts no node", name)
 				}
@@ -207,9 +209,8 @@ func runRecover(cmd *cobra.Command, o *offlineFlags, raftAddr string) error {
 			"Dry run: nothing was changed. Recover the node with the highest term, and among those the highest index.")
 		return nil
 	}
-	fmt.Fprintf(out,
-		"Done. A copy of the changed files is in %s. Start the node; let the others join it with empty data "+
-			"directories.\n", r.Backup)
+	fmt.Fprintf(out, "Done. A copy of the changed files is in %s. "+
+		"Start the node; let the others join it with empty data directories.\n", r.Backup)
 	return nil
 }
 

@@ -163,8 +163,8 @@ func (p *Policy) addMember(n conffile.Node) error {
 		}
 		return err
 	case slices.Contains(enterpriseBlocks, r.kind):
-		return p.skipEnterprise(n,
-			n.Errorf("Konsul has no %ss: move the rules that apply out of this block, and remove it", r.kind))
+		err := n.Errorf("Konsul has no %ss: move the rules that apply out of this block, and remove it", r.kind)
+		return p.skipEnterprise(n, err)
 	case r.isPrefix || !slices.Contains(kindsWithoutNames, r.kind):
 		p.ignore(n)
 		return nil

@@ -145,15 +145,15 @@ func (s *Server) editHost(ctx context.Context, c *request.Caller, name string, f
 		before = e.Before()
 		return fn(e)
 	}
-	return s.store.proposeEdit(ctx, c,
-		noting, func(
-			ctx context.Context, backend *request.Backend, c *request.Caller, b *command.Batch,
-		) (*command.Result, error) {
-			if n := before.NodeNamed(name); n != nil {
-				b.Expect = append(b.Expect, expectHost(before, n)...)
-			}
-			return apply(ctx, backend, c, b)
-		})
+	expecting := func(
+		ctx context.Context, backend *request.Backend, c *request.Caller, b *command.Batch,
+	) (*command.Result, error) {
+		if n := before.NodeNamed(name); n != nil {
+			b.Expect = append(b.Expect, expectHost(before, n)...)
+		}
+		return apply(ctx, backend, c, b)
+	}
+	return s.store.proposeEdit(ctx, c, noting, expecting)
 }
 
 // hostExpectations is the number of conditions that expectHost returns.

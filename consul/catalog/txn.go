@@ -170,9 +170,8 @@ func (t *Txn) doOnNode(op *Op, n *record.Node) (*OpResult, string, error) {
 	case op.deletes():
 		more, err := t.edit.RemoveNode(op.Node.Name, maxRemovedWithNode)
 		if more && err == nil {
-			err = apierror.New("too_large",
-				"transaction too large: the node has too many services and checks; "+
-					"deregister it with /v1/catalog/deregister")
+			err = apierror.New("too_large", "transaction too large: the node has too many services and checks; "+
+				"deregister it with /v1/catalog/deregister")
 		}
 		return nil, "", err
 	case op.Writes():

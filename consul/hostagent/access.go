@@ -174,8 +174,11 @@ func (a *Agent) lookUpOnce(
 // unreachable reports whether no server has responded, or none that works.
 func unreachable(err error) bool {
 	failed, ok := errors.AsType[*apicall.Error](err)
-	return ok && (failed.Status == 0 || failed.Status == http.StatusServiceUnavailable ||
-		failed.Status == http.StatusGatewayTimeout)
+	if !ok {
+		return false
+	}
+	status := failed.Status
+	return status == 0 || status == http.StatusServiceUnavailable || status == http.StatusGatewayTimeout
 }
 
 // askServers requests the rules for a secret, and updates the cache.

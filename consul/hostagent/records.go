@@ -70,12 +70,10 @@ func (h hostRecords) Edit(ctx context.Context, c *request.Caller, fn catalog.Edi
 	if c.Origin().Remote() {
 		fn = catalog.Confined(c, fn)
 	}
-	return h.write(c, func() error {
-		return h.agent.Update(ctx, c.Tenant(),
-			c.Origin().Secret(), func(state *registrystate.State) (registrystate.Changes, error) {
-				return checkedChanges(c, state, catalog.Attributed(c, fn))
-			})
-	})
+	changes := func(state *registrystate.State) (registrystate.Changes, error) {
+		return checkedChanges(c, state, catalog.Attributed(c, fn))
+	}
+	return h.write(c, func() error { return h.agent.Update(ctx, c.Tenant(), c.Origin().Secret(), changes) })
 }
 
 func (h hostRecords) Report(ctx context.Context, c *request.Caller, u *command.CheckUpdate) error {

@@ -208,9 +208,8 @@ func (a *aclCopier) copyToken(ctx context.Context, t plannedToken) error {
 func (a *aclCopier) usablePolicies(t plannedToken) []string {
 	label := tokenLabel + t.AccessorID
 	if len(t.policyNames) > acl.MaxTokenPolicies {
-		a.report.Refused.add(label,
-			fmt.Sprintf("it gets no permissions, because it has more than %d policies and identities",
-				acl.MaxTokenPolicies))
+		a.report.Refused.add(label, fmt.Sprintf(
+			"it gets no permissions, because it has more than %d policies and identities", acl.MaxTokenPolicies))
 		return nil
 	}
 	for _, name := range t.policyNames {

@@ -37,7 +37,8 @@ type agentSelf struct {
 // of Consul Enterprise has metadata, such as the "ent" of "1.21.4+ent". A client agent can have
 // another edition than its servers.
 func (a agentSelf) isCommunity() bool {
-	hasMetadata := strings.Contains(a.Config.Version, "+") || a.DebugConfig.VersionMetadata != "" ||
+	hasMetadata := strings.Contains(a.Config.Version, "+") ||
+		a.DebugConfig.VersionMetadata != "" ||
 		a.Config.VersionMetadata != ""
 	return !a.isClient() && a.Config.Version != "" && !hasMetadata
 }

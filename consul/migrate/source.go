@@ -214,8 +214,8 @@ func (s *Source) check(resp *http.Response) error {
 		return finalError{errRedirected}
 	}
 	text, _ := io.ReadAll(io.LimitReader(resp.Body, 512)) // the status says enough without it
-	err := fmt.Errorf("%s at %s: HTTP %d: %s", s.Name, s.Address.Host, resp.StatusCode,
-		cmp.Or(strings.TrimSpace(string(text)), http.StatusText(resp.StatusCode)))
+	reason := cmp.Or(strings.TrimSpace(string(text)), http.StatusText(resp.StatusCode))
+	err := fmt.Errorf("%s at %s: HTTP %d: %s", s.Name, s.Address.Host, resp.StatusCode, reason)
 	switch {
 	case resp.StatusCode == http.StatusForbidden, resp.StatusCode == http.StatusUnauthorized:
 		return finalError{fmt.Errorf("%w; %s", err, s.Advice)}

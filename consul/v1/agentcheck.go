@@ -75,7 +75,7 @@ func (c *call) checkUpdate() error {
 
 func (c *call) updateCheck(status record.Status, output string) error {
 	return c.onCheck(func(id string) error {
-		return c.frontend.agent.UpdateLocalCheck(c.Context(), c.Caller(), id,
-			registry.CheckResult{Status: status, Output: output})
+		result := registry.CheckResult{Status: status, Output: output}
+		return c.frontend.agent.UpdateLocalCheck(c.Context(), c.Caller(), id, result)
 	})
 }

@@ -21,8 +21,8 @@ type gauge struct {
 // agentMetrics is GET /v1/agent/metrics, with the names of /metrics.
 func (c *call) agentMetrics() error {
 	if c.query.Get("format") == "prometheus" {
-		return c.Delegate(promhttp.HandlerFor(c.frontend.cfg.Gatherer,
-			promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError}))
+		opts := promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError}
+		return c.Delegate(promhttp.HandlerFor(c.frontend.cfg.Gatherer, opts))
 	}
 	return c.Delegate(http.HandlerFunc(c.metricsAsJSON))
 }

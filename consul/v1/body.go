@@ -14,16 +14,24 @@ import (
 // Clients write them in any case, and also as tagged_addresses.
 var fieldNames = func() map[string]string {
 	known := map[string]string{}
-	for _, name := range strings.Fields(`
-		ID Name Node Address Datacenter TaggedAddresses NodeMeta Meta SkipNodeUpdate Service Check Checks ServiceID ServiceName ServiceTags CheckID
-		Tags Port Ports Default Kind SocketPath EnableTagOverride Weights Passing Warning Proxy Connect Locality Region Zone Native SidecarService
-		Status Notes Output Type Definition TTL HTTP TCP UDP GRPC H2PING Interval Timeout Method Header Body TLSServerName TLSSkipVerify TCPUseTLS GRPCUseTLS
-		H2PingUseTLS OSService SessionName AliasNode AliasService Args Script ScriptArgs DockerContainerID Shell DeregisterCriticalServiceAfter
-		SuccessBeforePassing FailuresBeforeWarning FailuresBeforeCritical Namespace Partition Token ExposedPort DisableRedirects
-		Mode TransparentProxy OutboundListenerPort DialedDirectly MeshGateway Expose Paths Path Protocol ListenerPort LocalPathPort ParsedFromCheck AccessLogs
-		EnvoyExtensions DestinationServiceName DestinationServiceID LocalServiceAddress LocalServicePort LocalServiceSocketPath Upstreams Config
-		DestinationType DestinationName DestinationNamespace DestinationPartition DestinationPeer LocalBindAddress LocalBindPort LocalBindSocketPath
-		LocalBindSocketMode CentrallyConfigured LockDelay NodeChecks ServiceChecks Behavior BootstrapSecret KV Verb Key Value Flags Index Session CreateIndex ModifyIndex PeerName AI Role`) {
+	const names = `
+		ID Name Node Address Datacenter TaggedAddresses NodeMeta Meta SkipNodeUpdate Service Check Checks
+		ServiceID ServiceName ServiceTags CheckID
+		Tags Port Ports Default Kind SocketPath EnableTagOverride Weights Passing Warning Proxy Connect
+		Locality Region Zone Native SidecarService
+		Status Notes Output Type Definition TTL HTTP TCP UDP GRPC H2PING Interval Timeout Method Header Body
+		TLSServerName TLSSkipVerify TCPUseTLS GRPCUseTLS H2PingUseTLS OSService SessionName AliasNode AliasService
+		Args Script ScriptArgs DockerContainerID Shell DeregisterCriticalServiceAfter
+		SuccessBeforePassing FailuresBeforeWarning FailuresBeforeCritical Namespace Partition Token
+		ExposedPort DisableRedirects
+		Mode TransparentProxy OutboundListenerPort DialedDirectly MeshGateway Expose Paths Path Protocol
+		ListenerPort LocalPathPort ParsedFromCheck AccessLogs EnvoyExtensions
+		DestinationServiceName DestinationServiceID LocalServiceAddress LocalServicePort LocalServiceSocketPath
+		Upstreams Config DestinationType DestinationName DestinationNamespace DestinationPartition DestinationPeer
+		LocalBindAddress LocalBindPort LocalBindSocketPath LocalBindSocketMode CentrallyConfigured
+		LockDelay NodeChecks ServiceChecks Behavior BootstrapSecret
+		KV Verb Key Value Flags Index Session CreateIndex ModifyIndex PeerName AI Role`
+	for name := range strings.FieldsSeq(names) {
 		known[strings.ToLower(name)] = name
 	}
 	return known

@@ -113,8 +113,10 @@ func (f *frontend) addForAgent(pattern string, serve func(*call) error) {
 // addAgent adds the endpoints for the services and checks of this node. Their names are in bodies
 // and in the state, so the operations check the permissions for them.
 func (f *frontend) addAgent() {
-	readCheck, writeCheck := permission.OnEach(acl.Read, acl.Services, acl.Nodes), permission.OnEach(acl.Write, acl.Services, acl.Nodes)
-	write, checks := permission.OnEach(acl.Write, acl.Services), permission.On(acl.Checks, acl.Write)
+	readCheck := permission.OnEach(acl.Read, acl.Services, acl.Nodes)
+	writeCheck := permission.OnEach(acl.Write, acl.Services, acl.Nodes)
+	write := permission.OnEach(acl.Write, acl.Services)
+	checks := permission.On(acl.Checks, acl.Write)
 	read := permission.OnEach(acl.Read, acl.Services)
 	f.addForAgent("/agent/metrics", (*call).agentMetrics)
 	f.add(http.MethodGet, "/agent/services", read, (*call).agentServices)

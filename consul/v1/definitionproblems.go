@@ -91,8 +91,8 @@ func (l *loader) addInstance(s *definedService) {
 func (l *loader) addProblemsCheck() {
 	if len(l.Problems) > 0 {
 		output := strings.Join(l.Problems, "\n")
-		l.NodeChecks = append(l.NodeChecks,
-			fixedCheck(problemsCheck, "Problems in definition files", record.Status_PASSING, output))
+		check := fixedCheck(problemsCheck, "Problems in definition files", record.Status_PASSING, output)
+		l.NodeChecks = append(l.NodeChecks, check)
 	}
 }
 

@@ -13,11 +13,15 @@ import (
 var notOffered = []struct{ paths, advice string }{
 	{"acl/policy acl/policies acl/templated-policy acl/templated-policies", "use `konsul acl policy`"},
 	{"acl/role acl/roles", "give a token several policies with `konsul acl token create`"},
-	{"acl/login acl/logout acl/oidc acl/auth-method acl/auth-methods acl/binding-rule acl/binding-rules",
-		"use `konsul acl login-rule` and POST /acl/login"},
-	{"acl/replication operator/area peering peerings exported-services imported-services",
+	{
+		"acl/login acl/logout acl/oidc acl/auth-method acl/auth-methods acl/binding-rule acl/binding-rules",
+		"use `konsul acl login-rule` and POST /acl/login",
+	},
+	{
+		"acl/replication operator/area peering peerings exported-services imported-services",
 		"a cluster has one datacenter and no peers; " +
-			"copy data between clusters with `konsul export` and `konsul import`"},
+			"copy data between clusters with `konsul export` and `konsul import`",
+	},
 	{"acl", "use `konsul acl token`"},
 	{"internal/acl", "use `konsul acl check`"},
 	{"agent/token", "write the token to the file of `konsul host-agent --token-file` or `--default-token-file`"},
@@ -41,12 +45,14 @@ var notOffered = []struct{ paths, advice string }{
 	},
 	{"coordinate", "there are no network coordinates; near=_agent sorts the instances of the caller's node first"},
 	{
-		"connect config discovery-chain agent/connect catalog/connect catalog/gateway-services health/connect " +
-			"health/ingress",
+		"connect config discovery-chain agent/connect " +
+			"catalog/connect catalog/gateway-services health/connect health/ingress",
 		"there is no service mesh; find instances with `konsul service get`, or GET /v1/health/service/NAME",
 	},
-	{"namespace namespaces partition partitions operator/segment",
-		"there are no namespaces, partitions or segments; separate teams with `konsul acl policy`"},
+	{
+		"namespace namespaces partition partitions operator/segment",
+		"there are no namespaces, partitions or segments; separate teams with `konsul acl policy`",
+	},
 	{"operator", "see `konsul cluster --help`"},
 	{"internal", "Konsul's console is at /ui"},
 }

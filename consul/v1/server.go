@@ -49,12 +49,12 @@ func addStore(add addRoute) {
 	add(http.MethodPut, "/txn", permission.OnEach(acl.Read, acl.Keys, acl.Services, acl.Nodes), serverCall.txn)
 	add(http.MethodGet, "/status/leader", permission.Open, serverCall.statusLeader)
 	add(http.MethodGet, "/status/peers", permission.Open, serverCall.statusPeers)
-	add(http.MethodGet, "/operator/raft/configuration", permission.On(acl.Cluster, acl.Read),
-		serverCall.raftConfiguration)
-	add(http.MethodDelete, "/operator/raft/peer", permission.On(acl.Cluster, acl.Write), serverCall.raftRemove)
-	add(http.MethodPost, "/operator/raft/transfer-leader", permission.On(acl.Cluster, acl.Write),
-		serverCall.raftTransfer)
-	add(http.MethodGet, "/operator/autopilot/health", permission.On(acl.Cluster, acl.Read), serverCall.autopilotHealth)
+	readCluster := permission.On(acl.Cluster, acl.Read)
+	writeCluster := permission.On(acl.Cluster, acl.Write)
+	add(http.MethodGet, "/operator/raft/configuration", readCluster, serverCall.raftConfiguration)
+	add(http.MethodDelete, "/operator/raft/peer", writeCluster, serverCall.raftRemove)
+	add(http.MethodPost, "/operator/raft/transfer-leader", writeCluster, serverCall.raftTransfer)
+	add(http.MethodGet, "/operator/autopilot/health", readCluster, serverCall.autopilotHealth)
 	snapshot := add(http.MethodGet, "/snapshot", permission.On(acl.Data, acl.Read), serverCall.snapshotGet)
 	snapshot.Downloads = true
 	snapshot.Backup = true
@@ -78,10 +78,9 @@ func addCatalog(add addRoute) {
 	add(http.MethodGet, "/health/state/{state}", nodes, serverCall.healthState)
 	add(http.MethodGet, "/health/checks/{name}", named, serverCall.healthChecks)
 	add(http.MethodGet, "/health/service/{name}", named, serverCall.healthService)
-	add(http.MethodPut, "/catalog/register", permission.OnEach(acl.Write, acl.Services, acl.Nodes),
-		serverCall.catalogRegister)
-	add(http.MethodPut, "/catalog/deregister", permission.OnEach(acl.Write, acl.Services, acl.Nodes),
-		serverCall.catalogDeregister)
+	writeCatalog := permission.OnEach(acl.Write, acl.Services, acl.Nodes)
+	add(http.MethodPut, "/catalog/register", writeCatalog, serverCall.catalogRegister)
+	add(http.MethodPut, "/catalog/deregister", writeCatalog, serverCall.catalogDeregister)
 }
 
 // addSessions adds the endpoints for sessions and user events.

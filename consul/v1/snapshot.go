@@ -18,8 +18,8 @@ func (c serverCall) snapshotGet() error {
 		c.describe(info.Index)
 		c.Begin(http.StatusOK, api.Bytes)
 	}
-	return c.svc.Backups.Stream(c.Context(), c.Caller(), c.Request,
-		backups.StreamOptions{Stale: c.read.Stale, Begin: begin})
+	options := backups.StreamOptions{Stale: c.read.Stale, Begin: begin}
+	return c.svc.Backups.Stream(c.Context(), c.Caller(), c.Request, options)
 }
 
 // snapshotPut is PUT /v1/snapshot.

@@ -25,8 +25,11 @@ func Grows(entry []byte) bool {
 		if Unmarshal(e.Payload, &a) != nil {
 			return true
 		}
-		return a.Step == Acl_SET_POLICY || a.Step == Acl_SET_LOGIN_RULE || a.Step == Acl_CREATE_TOKEN ||
-			a.Step == Acl_BOOTSTRAP
+		switch a.Step {
+		case Acl_SET_POLICY, Acl_SET_LOGIN_RULE, Acl_CREATE_TOKEN, Acl_BOOTSTRAP:
+			return true
+		}
+		return false
 	case Type_TYPE_RESTORE:
 		var r Restore
 		return Unmarshal(e.Payload, &r) != nil || r.Step != Restore_ABORT

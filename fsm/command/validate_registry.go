@@ -191,8 +191,9 @@ func validateTTL(c *record.Check) error {
 }
 
 func validatePassive(c *record.Check) error {
-	if c.Target != "" || c.Interval != 0 || c.Timeout != 0 || c.Ttl != 0 || c.PassingAfter != 0 ||
-		c.CriticalAfter != 0 {
+	hasProbe := c.Target != "" || c.Interval != 0 || c.Timeout != 0
+	hasThresholds := c.PassingAfter != 0 || c.CriticalAfter != 0
+	if hasProbe || hasThresholds || c.Ttl != 0 {
 		return &InvalidError{
 			Field:   "target, interval, timeout, ttl, passing_after and critical_after",
 			Problem: "are not for a passive check",

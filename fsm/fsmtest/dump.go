@@ -26,11 +26,12 @@ func Dump(t testing.TB, db *mvcc.DB, index uint64) []string {
 	defer view.Close()
 	var lines []string
 	costs := Costs{}
-	for _, prefix := range []string{
+	prefixes := []string{
 		keys.ServicePrefix, keys.CheckPrefix, keys.SessionPrefix, keys.NodePrefix, keys.UserEventPrefix,
 		"sys:lease:", "sys:due:", "sys:gone:", "sys:delay:", "sys:revoked:", "sys:held:", "sys:idem-share:",
 		"sys:backups", "sys:acl",
-	} {
+	}
+	for _, prefix := range prefixes {
 		err := view.Scan([]byte(prefix), nil, func(key, value []byte) error {
 			if string(key) == keys.UserEventPrefix {
 				return nil // the order of the slots

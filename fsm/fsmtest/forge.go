@@ -320,8 +320,8 @@ func Forgeries() []Forgery {
 		{"a key of unknown fields", func(t testing.TB, f *File) {
 			t.Helper()
 			r := &f.Records[f.find(t, keys.KindKV, func(m proto.Message) bool { return m.(*record.KV).Session == "" })]
-			r.Value = protowire.AppendBytes(protowire.AppendTag(r.Value, 1000, protowire.BytesType),
-				make([]byte, 10_000))
+			r.Value = protowire.AppendTag(r.Value, 1000, protowire.BytesType)
+			r.Value = protowire.AppendBytes(r.Value, make([]byte, 10_000))
 		}},
 		{"a record that cannot be read", func(_ testing.TB, f *File) { f.put(keys.KVKey([]byte("x")), []byte{9}) }},
 	}

@@ -130,7 +130,11 @@ func (g *Generator) check(id string) *record.Check {
 		Status: record.Status(g.Rand.IntN(4)),
 	}
 	if g.Rand.IntN(3) == 0 {
-		c.Kind, c.Ttl, c.Target, c.Interval, c.Timeout = record.Check_TCP, 0, fmt.Sprint("h:", 1+g.Rand.IntN(2)), int64(1+g.Rand.IntN(2))*int64(time.Second), int64(time.Second)
+		c.Kind = record.Check_TCP
+		c.Ttl = 0
+		c.Target = fmt.Sprint("h:", 1+g.Rand.IntN(2))
+		c.Interval = int64(1+g.Rand.IntN(2)) * int64(time.Second)
+		c.Timeout = int64(time.Second)
 	}
 	if c.Target == "h:2" {
 		c.Kind = record.Check_HTTP

@@ -248,7 +248,11 @@ func (m *Model) op(state map[string]KV, op *command.Op, out *command.OpResult) *
 		}
 	}
 	report := func() {
-		out.CreateIndex, out.ModifyIndex, out.LockIndex, out.LockCount, out.Session = kv.Create, kv.Modify, kv.Lock, kv.LockCount, kv.Session
+		out.CreateIndex = kv.Create
+		out.ModifyIndex = kv.Modify
+		out.LockIndex = kv.Lock
+		out.LockCount = kv.LockCount
+		out.Session = kv.Session
 	}
 	store := func() {
 		m.markModified(&kv)

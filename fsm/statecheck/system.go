@@ -94,15 +94,18 @@ func checkWindow(c *checker, r snapshot.Record, _ []byte, m proto.Message) error
 	if c.header.Since != 0 { // an increment has only the changed entries of the queue
 		return nil
 	}
-	first := rec.Count == 0 || rec.First == c.idempotency.queue.First
-	if rec.Count != c.idempotency.queue.Count || rec.Bytes != c.idempotency.queue.Bytes || !first {
+	queue := &c.idempotency.queue
+	first := rec.Count == 0 || rec.First == queue.First
+	if rec.Count != queue.Count || rec.Bytes != queue.Bytes || !first {
 		return fmt.Errorf("it counts %d results with %d bytes from number %d, "+
 			"but the queue has %d with %d bytes from number %d",
-			rec.Count, rec.Bytes, rec.First, c.idempotency.queue.Count, c.idempotency.queue.Bytes,
-			c.idempotency.queue.First)
+			rec.Count, rec.Bytes, rec.First, queue.Count, queue.Bytes, queue.First)
 	}
-	if rec.First > r.Version || rec.Count > command.MaxIdempotencyBytes/command.IdempotencyOverhead ||
-		rec.Bytes > command.MaxIdempotencyBytes+keys.MaxRecordLen {
+	const (
+		maxCount = command.MaxIdempotencyBytes / command.IdempotencyOverhead
+		maxBytes = command.MaxIdempotencyBytes + keys.MaxRecordLen
+	)
+	if rec.First > r.Version || rec.Count > maxCount || rec.Bytes > maxBytes {
 		return fmt.Errorf("%d results with %d bytes from number %d on exceed the bounds",
 			rec.Count, rec.Bytes, rec.First)
 	}
@@ -111,8 +114,8 @@ func checkWindow(c *checker, r snapshot.Record, _ []byte, m proto.Message) error
 
 func checkIdempotencyResult(c *checker, r snapshot.Record, key []byte, m proto.Message) error {
 	rec := m.(*record.Idempotency)
-	if len(key) == 0 || len(key) > command.MaxIdempotencyKeyLen || len(rec.RequestHash) != sha256.Size ||
-		rec.Index > r.Version {
+	validKey := len(key) > 0 && len(key) <= command.MaxIdempotencyKeyLen
+	if !validKey || len(rec.RequestHash) != sha256.Size || rec.Index > r.Version {
 		return errors.New("it is not an idempotency result")
 	}
 	if err := proto.Unmarshal(rec.Result, new(command.Result)); err != nil {

@@ -53,8 +53,9 @@ const (
 
 // scheduledPattern matches konsul-CLUSTER-TIME-INDEX-MARKER-full.snap. An increment has
 // since-INDEX-MARKER in place of full.
-var scheduledPattern = regexp.MustCompile(
-	`^konsul-(.+)-(\d{8}T\d{6}\.\d{3}Z)-(\d+)-([0-9a-f]+)-(?:full|since-(\d+)-([0-9a-f]+))(?:-timeline-([0-9a-f]+))?(-stop)?\.snap$`)
+var scheduledPattern = regexp.MustCompile(`^konsul-(.+)-(\d{8}T\d{6}\.\d{3}Z)-(\d+)-([0-9a-f]+)` +
+	`-(?:full|since-(\d+)-([0-9a-f]+))` +
+	`(?:-timeline-([0-9a-f]+))?(-stop)?\.snap$`)
 
 // clusterPrefix begins the names of a cluster's scheduled backups.
 func clusterPrefix(cluster string) string { return scheduledPrefix + url.PathEscape(cluster) + "-" }
@@ -167,7 +168,8 @@ func readHeaders(
 ) (found []Info, unreadable []Unreadable) {
 	if len(files) > maxListed {
 		unreadable = append(unreadable, Unreadable{
-			s.String(), fmt.Sprintf("it has %d files, but a listing reads at most %d", len(files), maxListed),
+			Path:  s.String(),
+			Error: fmt.Sprintf("it has %d files, but a listing reads at most %d", len(files), maxListed),
 		})
 		files = files[:maxListed]
 	}

@@ -77,11 +77,11 @@ func newS3(
 	if err != nil {
 		return nil, err
 	}
-	endpoint, err := url.Parse(cmp.Or(os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"),
-		"https://s3.amazonaws.com"))
+	configured := cmp.Or(os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"))
+	endpoint, err := url.Parse(cmp.Or(configured, "https://s3.amazonaws.com"))
 	if err != nil || !validEndpoint(endpoint) {
-		return nil, errors.New("AWS_ENDPOINT_URL_S3 or AWS_ENDPOINT_URL must be https://HOST[:PORT] or " +
-			"http://HOST[:PORT]")
+		return nil, errors.New("AWS_ENDPOINT_URL_S3 or AWS_ENDPOINT_URL " +
+			"must be https://HOST[:PORT] or http://HOST[:PORT]")
 	}
 	secure := endpoint.Scheme == "https"
 	transport, err := minio.DefaultTransport(secure)

@@ -69,23 +69,23 @@ func contentMD5(data []byte) string {
 
 func (u *upload) sendWhole(ctx context.Context, data []byte) error {
 	opts := minio.PutObjectOptions{DisableContentSha256: true, ServerSideEncryption: u.encryption}
-	_, err := u.core.PutObject(ctx, u.bucket, u.key, bytes.NewReader(data), int64(len(data)),
-		contentMD5(data), "", opts)
+	body := bytes.NewReader(data)
+	_, err := u.core.PutObject(ctx, u.bucket, u.key, body, body.Size(), contentMD5(data), "", opts)
 	return err
 }
 
 func (u *upload) sendPart(ctx context.Context, data []byte) error {
 	if u.id == "" {
-		id, err := u.core.NewMultipartUpload(ctx, u.bucket, u.key,
-			minio.PutObjectOptions{ServerSideEncryption: u.encryption})
+		opts := minio.PutObjectOptions{ServerSideEncryption: u.encryption}
+		id, err := u.core.NewMultipartUpload(ctx, u.bucket, u.key, opts)
 		if err != nil {
 			return err
 		}
 		u.id = id
 	}
 	opts := minio.PutObjectPartOptions{Md5Base64: contentMD5(data), DisableContentSha256: true}
-	part, err := u.core.PutObjectPart(ctx, u.bucket, u.key, u.id, len(u.parts)+1, bytes.NewReader(data),
-		int64(len(data)), opts)
+	body := bytes.NewReader(data)
+	part, err := u.core.PutObjectPart(ctx, u.bucket, u.key, u.id, len(u.parts)+1, body, body.Size(), opts)
 	if err != nil {
 		return err
 	}

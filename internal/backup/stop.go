@@ -97,9 +97,9 @@ func (s *Schedule) planLast(ctx context.Context, recent Catalog) (since uint64, 
 func (s *Schedule) listRecent(ctx context.Context, o origin) (Catalog, error) {
 	now := time.Now().UTC()
 	var recent Catalog
-	for _, period := range []string{
-		now.Format(scheduledHour), now.Add(-time.Hour).Format(scheduledHour), now.Format(scheduledDay), "",
-	} {
+	previousHour := now.Add(-time.Hour)
+	periods := []string{now.Format(scheduledHour), previousHour.Format(scheduledHour), now.Format(scheduledDay), ""}
+	for _, period := range periods {
 		files, _, err := listNames(ctx, s.Store, clusterPrefix(o.cluster)+period)
 		if err != nil {
 			return nil, err

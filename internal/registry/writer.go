@@ -33,7 +33,10 @@ const (
 
 // storedPrefixes are the prefixes of the records in a State, in the order in which they are loaded.
 var storedPrefixes = [][]byte{
-	[]byte(keys.NodePrefix), []byte(keys.CheckPrefix), []byte(keys.ServicePrefix), []byte(nodeCheckLeases),
+	[]byte(keys.NodePrefix),
+	[]byte(keys.CheckPrefix),
+	[]byte(keys.ServicePrefix),
+	[]byte(nodeCheckLeases),
 	[]byte(instanceLeases),
 	[]byte(keys.GonePrefix),
 }
@@ -219,7 +222,8 @@ func (w *writer) summarize(name string, was, now *record.Service) {
 			return
 		}
 		service.Instances += n
-		if ip, err := netip.ParseAddr(s.Address); err == nil && ip.Is4() && !s.InheritsAddress && TaggedAddress(s, LANIPv6) == "" {
+		ip, err := netip.ParseAddr(s.Address)
+		if err == nil && ip.Is4() && !s.InheritsAddress && TaggedAddress(s, LANIPv6) == "" {
 			service.IPv4 += n
 		}
 		if sameTags {

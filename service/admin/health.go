@@ -76,10 +76,11 @@ func (a *Admin) ownHealth(ctx context.Context, c *request.Caller) wire.Health {
 	if a.cfg.Warnings != nil {
 		h.Warnings = a.cfg.Warnings()
 	}
-	if used, quota := h.Persistence.RegistryBytes, h.Persistence.RegistryQuotaBytes; quota > 0 && used > command.AlmostFull(quota) {
-		h.Warnings = append(slices.Clip(h.Warnings),
-			fmt.Sprintf("the registry takes %d of %d bytes, so long outputs of checks are cut: %s",
-				used, quota, apierror.QuotaAdvice))
+	used, quota := h.Persistence.RegistryBytes, h.Persistence.RegistryQuotaBytes
+	if quota > 0 && used > command.AlmostFull(quota) {
+		warning := fmt.Sprintf("the registry takes %d of %d bytes, so long outputs of checks are cut: %s",
+			used, quota, apierror.QuotaAdvice)
+		h.Warnings = append(slices.Clip(h.Warnings), warning)
 	}
 	if warning := a.node.DiskSpace().Warning(); warning != "" {
 		h.Warnings = append(slices.Clip(h.Warnings), warning)
@@ -215,11 +216,8 @@ func (a *Admin) Collectors() []prometheus.Collector {
 		Name: "konsul_build_info", Help: "Always 1; the labels have the version.",
 		ConstLabels: prometheus.Labels{"version": cfg.Version, "goversion": runtime.Version()},
 	}, func() float64 { return 1 })}
-	for kind, dir := range map[string]string{
-		"raft":      cfg.RaftDir,
-		"snapshots": cfg.SnapshotDir,
-		"backups":   cfg.BackupDir,
-	} {
+	dirs := map[string]string{"raft": cfg.RaftDir, "snapshots": cfg.SnapshotDir, "backups": cfg.BackupDir}
+	for kind, dir := range dirs {
 		if dir == "" {
 			continue
 		}

@@ -18,9 +18,8 @@ func OfResult(m proto.Message, res *command.Result) error {
 		txn, _ := m.(*command.Txn)
 		return casConflict(txn, res)
 	case command.Result_NOT_INTEGER:
-		return New("not_integer",
-			"nothing was changed: the key's value is not a signed 64-bit decimal integer; "+
-				"set it to one, or delete the key")
+		return New("not_integer", "nothing was changed: the key's value is not a signed 64-bit decimal integer; "+
+			"set it to one, or delete the key")
 	case command.Result_OVERFLOW:
 		return New("overflow", "nothing was changed: the sum is outside the range of a signed 64-bit integer")
 	case command.Result_KEY_REUSED:
@@ -115,9 +114,9 @@ func lockFailure(code string, res *command.Result, text string) *Error {
 // expired.
 func lockDelay(res *command.Result) *Error {
 	wait := (time.Duration(res.Wait) + time.Millisecond - 1).Truncate(time.Millisecond)
-	f := lockFailure("lock_delay", res,
-		fmt.Sprintf("the session that held the key has ended: the key cannot be acquired for %v more (lock delay)",
-			wait))
+	text := fmt.Sprintf("the session that held the key has ended: "+
+		"the key cannot be acquired for %v more (lock delay)", wait)
+	f := lockFailure("lock_delay", res, text)
 	f.Wait = wait
 	f.RetryAfter = max(1, int((wait+time.Second-1)/time.Second))
 	return f

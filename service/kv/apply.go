@@ -221,7 +221,7 @@ func (a *applier) findLateChanges() error {
 		if then.Before != nil {
 			a.plan.report.unchanged--
 		}
-		return a.plan.report.addConflict(a.plan.ctx, v,
-			Difference{Key: key, Before: then.Before, After: now.Before}, "")
+		conflict := Difference{Key: key, Before: then.Before, After: now.Before}
+		return a.plan.report.addConflict(a.plan.ctx, v, conflict, "")
 	})
 }

@@ -35,16 +35,16 @@ type storedKeys struct {
 
 func (s storedKeys) batchAfter(key []byte) (batch []keyVersion, err error) {
 	size := 0
-	err = s.view.ScanVersions(keys.KVKey(s.prefix),
-		append(keys.KVKey(key), 0), func(stored []byte, index uint64) error {
-			name, _ := keys.UserKey(stored)
-			batch = append(batch, keyVersion{bytes.Clone(name), index})
-			size += entrySize + len(name)
-			if size >= batchSize {
-				return ErrStop
-			}
-			return nil
-		})
+	from := append(keys.KVKey(key), 0)
+	err = s.view.ScanVersions(keys.KVKey(s.prefix), from, func(stored []byte, index uint64) error {
+		name, _ := keys.UserKey(stored)
+		batch = append(batch, keyVersion{bytes.Clone(name), index})
+		size += entrySize + len(name)
+		if size >= batchSize {
+			return ErrStop
+		}
+		return nil
+	})
 	return batch, err
 }
 

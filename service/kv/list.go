@@ -81,10 +81,13 @@ func (k *KV) List(
 func (k *KV) openList(
 	ctx context.Context, c *request.Caller, read request.ReadOptions, o ListOptions,
 ) (v request.View, err error) {
-	if err := cmp.Or(apierror.CheckPrefix("prefix", o.Prefix), apierror.CheckPrefix("after", o.After), apierror.CheckPrefix("separator", o.Separator)); err != nil {
-		return nil, err
-	}
-	if err := apierror.CheckPrefix("the text to search for", o.Contains); err != nil {
+	err = cmp.Or(
+		apierror.CheckPrefix("prefix", o.Prefix),
+		apierror.CheckPrefix("after", o.After),
+		apierror.CheckPrefix("separator", o.Separator),
+		apierror.CheckPrefix("the text to search for", o.Contains),
+	)
+	if err != nil {
 		return nil, err
 	}
 	if len(o.Contains) > 0 && len(o.Separator) > 0 {

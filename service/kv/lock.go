@@ -128,7 +128,9 @@ func (a acquisition) queue(ctx context.Context, wait time.Duration, keepValue bo
 			continue
 		}
 		res, err := request.Propose(ctx, a.kv.backend, a.c, a.txn)
-		if c := res.GetCode(); c != command.Result_LOCK_HELD && c != command.Result_LOCK_DELAY && c != command.Result_CAS_CONFLICT {
+		switch res.GetCode() {
+		case command.Result_LOCK_HELD, command.Result_LOCK_DELAY, command.Result_CAS_CONFLICT: // try again
+		default:
 			return res, err
 		}
 	}

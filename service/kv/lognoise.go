@@ -54,8 +54,11 @@ func parentFolder(key []byte) []byte { return key[:bytes.LastIndexByte(key, '/')
 // busiest returns the sources with the most changes first.
 func (s *noiseSummary) busiest() (list []wire.NoiseSource) {
 	sorted := slices.SortedFunc(maps.Values(s.sources), func(a, b *noiseSource) int {
-		return cmp.Or(cmp.Compare(b.changes, a.changes), cmp.Compare(a.author, b.author),
-			bytes.Compare(a.folder, b.folder))
+		return cmp.Or(
+			cmp.Compare(b.changes, a.changes),
+			cmp.Compare(a.author, b.author),
+			bytes.Compare(a.folder, b.folder),
+		)
 	})
 	for _, source := range sorted[:min(len(sorted), maxNoiseSources)] {
 		folder, encoding := wire.Encode(source.folder)

@@ -137,8 +137,8 @@ func (m *merger) mergeKey(key []byte, v Versions) error {
 	}
 	if problem != nil {
 		m.plan.report.unparsable++
-		return m.refuse(key, v, fmt.Errorf("line %d of the merged value does not parse as %s",
-			problem.Line, problem.Language))
+		err := fmt.Errorf("line %d of the merged value does not parse as %s", problem.Line, problem.Language)
+		return m.refuse(key, v, err)
 	}
 	d := Difference{Key: key, Before: v.Now, After: merged}
 	if m.plan.dryRun {

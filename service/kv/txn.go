@@ -87,9 +87,9 @@ func checkNotEmpty(txn *Txn) error {
 // withFailedOp adds the number of the refused operation to the error of a transaction.
 func withFailedOp(ctx context.Context, res *TxnResult, err error) error {
 	switch res.GetCode() {
-	case command.Result_CAS_CONFLICT, command.Result_RESULT_TOO_LARGE, command.Result_LOCK_HELD,
-		command.Result_LOCK_DELAY,
-		command.Result_NOT_OWNER, command.Result_NOT_HOLDER, command.Result_SESSION_NOT_FOUND, command.Result_LIMIT,
+	case command.Result_CAS_CONFLICT, command.Result_RESULT_TOO_LARGE, command.Result_LIMIT,
+		command.Result_LOCK_HELD, command.Result_LOCK_DELAY,
+		command.Result_NOT_OWNER, command.Result_NOT_HOLDER, command.Result_SESSION_NOT_FOUND,
 		command.Result_NOT_INTEGER, command.Result_OVERFLOW:
 		e := apierror.Of(ctx, err)
 		e.Op = new(uint64(res.FailedOp))

@@ -65,8 +65,8 @@ func (k *KV) Undo(ctx context.Context, c *request.Caller, o UndoOptions) (result
 		return result, err
 	}
 	err = k.rewrite(ctx, c, nil, o.DryRun, func(j *rewriteJob) error {
-		after, _, err := request.ReadUnfiltered(ctx, k.backend, c,
-			request.ReadOptions{At: wire.Point{Index: o.Index}}, nil)
+		atChange := request.ReadOptions{At: wire.Point{Index: o.Index}}
+		after, _, err := request.ReadUnfiltered(ctx, k.backend, c, atChange, nil)
 		if err != nil {
 			return err
 		}
@@ -84,8 +84,8 @@ func (k *KV) Undo(ctx context.Context, c *request.Caller, o UndoOptions) (result
 		})
 		u := undoer{UndoOptions: o, plan: plan, before: before, after: after}
 		if o.Merge != nil {
-			now, _, err := request.ReadUnfiltered(ctx, k.backend, c,
-				request.ReadOptions{At: wire.Point{Index: o.Merge.At}}, nil)
+			atMerge := request.ReadOptions{At: wire.Point{Index: o.Merge.At}}
+			now, _, err := request.ReadUnfiltered(ctx, k.backend, c, atMerge, nil)
 			if err != nil {
 				return err
 			}

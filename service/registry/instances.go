@@ -122,9 +122,8 @@ func (s *Selection) Matches(in registry.Instance) bool {
 		return false
 	}
 	for _, want := range s.Tags {
-		if !slices.ContainsFunc(in.Tags, func(tag string) bool {
-			return tag == want || (s.FoldTags && strings.EqualFold(tag, want))
-		}) {
+		isWanted := func(tag string) bool { return tag == want || (s.FoldTags && strings.EqualFold(tag, want)) }
+		if !slices.ContainsFunc(in.Tags, isWanted) {
 			return false
 		}
 	}

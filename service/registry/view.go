@@ -291,8 +291,8 @@ func (v *View) LocalInstances(node string) iter.Seq[registry.Instance] {
 	}
 	// This visits no hidden instances, of which the shared node may have very many.
 	return slices.Values(slices.SortedStableFunc(v.InstancesOn(node), func(a, b registry.Instance) int {
-		return cmp.Or(cmp.Compare(registry.ServiceID(a.Service), registry.ServiceID(b.Service)),
-			cmp.Compare(a.CreateIndex, b.CreateIndex))
+		byID := cmp.Compare(registry.ServiceID(a.Service), registry.ServiceID(b.Service))
+		return cmp.Or(byID, cmp.Compare(a.CreateIndex, b.CreateIndex))
 	}))
 }
 

@@ -132,8 +132,8 @@ func (b *Backend) mayMonitor(c *Caller) bool {
 	p := &c.action.Permission
 	own := p.AboutProcesses() || c.action.Local
 	diagnoses := p.AboutProcesses() && c.action.Local
-	return ((own && p.Level() == acl.Read) || diagnoses) && Authenticate(b, c, c.origin.Secret()) == nil &&
-		p.MetBy(c.who)
+	monitors := (own && p.Level() == acl.Read) || diagnoses
+	return monitors && Authenticate(b, c, c.origin.Secret()) == nil && p.MetBy(c.who)
 }
 
 // Identify finds the token with a secret. A token that this node does not have may be new, so the

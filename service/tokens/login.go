@@ -104,10 +104,8 @@ func (t *Tokens) await(ctx context.Context, pool *fair.Pool, tenant fair.Tenant)
 func (t *Tokens) createForLogin(
 	ctx context.Context, c *request.Caller, rule *acl.LoginRule, token *acl.Token,
 ) (wire.Token, error) {
-	slot, err := t.await(ctx, t.proposing, fair.Tenant{
-		Group:  token.Name,
-		Member: strconv.FormatUint(token.JWTHash, 36),
-	})
+	tenant := fair.Tenant{Group: token.Name, Member: strconv.FormatUint(token.JWTHash, 36)}
+	slot, err := t.await(ctx, t.proposing, tenant)
 	if err != nil {
 		return wire.Token{}, err
 	}

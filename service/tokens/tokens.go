@@ -194,8 +194,8 @@ func (t *Tokens) Rotate(ctx context.Context, c *request.Caller, id string) (wire
 		return wire.Token{}, err
 	}
 	token.LastChange = wire.LastChange{} // it describes the previous change
-	token.Secret, token.ModifyIndex, err = t.applyWithSecret(ctx, c,
-		&command.Acl{Step: command.Acl_ROTATE_TOKEN, Id: id})
+	rotation := &command.Acl{Step: command.Acl_ROTATE_TOKEN, Id: id}
+	token.Secret, token.ModifyIndex, err = t.applyWithSecret(ctx, c, rotation)
 	return token, err
 }
 
@@ -259,7 +259,10 @@ func (t *Tokens) DeleteSelf(ctx context.Context, c *request.Caller) (id string, 
 func (t *Tokens) changeACL(
 	ctx context.Context, c *request.Caller, field string, change *command.Acl,
 ) (*command.Result, error) {
-	if err := cmp.Or(request.RequireToken(ctx, t.backend, c, permission.On(acl.ACL, acl.Write)), apierror.CheckName(field, change.Id)); err != nil {
+	if err := request.RequireToken(ctx, t.backend, c, permission.On(acl.ACL, acl.Write)); err != nil {
+		return nil, err
+	}
+	if err := apierror.CheckName(field, change.Id); err != nil {
 		return nil, err
 	}
 	return request.Apply(ctx, t.backend, c, change)

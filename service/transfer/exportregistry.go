@@ -38,8 +38,8 @@ func (x *Exporter) Nodes(fn func(ExportedNode) error) error {
 	for _, n := range all {
 		out := ExportedNode{Node: &record.Node{Name: n.Name, Member: !external(n)}}
 		for _, check := range x.registry.NodeChecks(n.Id) {
-			out.Checks = append(out.Checks,
-				exportedCheck(proto.CloneOf(check), x.c.Allows(permission.On(acl.Checks, acl.Write))))
+			withSecrets := x.c.Allows(permission.On(acl.Checks, acl.Write))
+			out.Checks = append(out.Checks, exportedCheck(proto.CloneOf(check), withSecrets))
 		}
 		if external(n) {
 			out.Address, out.Uuid, out.Addresses, out.Meta = n.Address, n.Uuid, n.Addresses, n.Meta

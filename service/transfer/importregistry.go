@@ -30,7 +30,8 @@ func (im *Importer) Node(n ExportedNode) error {
 		return err
 	}
 	for _, check := range n.Checks {
-		if err := command.Validate(command.Type_TYPE_CHECK_SET, &command.CheckSet{Node: n.Id, Check: check.Definition()}); err != nil {
+		set := &command.CheckSet{Node: n.Id, Check: check.Definition()}
+		if err := command.Validate(command.Type_TYPE_CHECK_SET, set); err != nil {
 			return err
 		}
 	}
@@ -165,8 +166,8 @@ func (si *serviceImport) assignNode(s *record.Service) error {
 
 func (si *serviceImport) flush() error {
 	for _, s := range si.pending {
-		err := si.register(&command.Part{ServiceSet: s.Definition()},
-			&command.CheckUpdate{Service: s.Name, Instance: s.Id}, s.Checks...)
+		set := &command.Part{ServiceSet: s.Definition()}
+		err := si.register(set, &command.CheckUpdate{Service: s.Name, Instance: s.Id}, s.Checks...)
 		if err != nil {
 			return err
 		}
@@ -200,8 +201,8 @@ func (im *Importer) register(set *command.Part, owner *command.CheckUpdate, chec
 func (im *Importer) mayRegister(checks []*record.Check) error {
 	for _, c := range checks {
 		if string(c.Extra) == redacted {
-			return apierror.BadRequest(`the export omits the secrets of check %q: export again with checks: `+
-				`write and write access to the service, `+
+			return apierror.BadRequest(`the export omits the secrets of check %q: `+
+				`export again with checks: write and write access to the service, `+
 				`or complete the check and remove its field "extra"`, c.Id)
 		}
 	}

@@ -61,7 +61,9 @@ func newServer() *Server {
 // Env returns the environment, as NAME=value, with which Konsul uses this server.
 func (s *Server) Env() []string {
 	return []string{
-		"AWS_ENDPOINT_URL_S3=" + s.URL, "AWS_REGION=us-east-1", "AWS_ACCESS_KEY_ID=test",
+		"AWS_ENDPOINT_URL_S3=" + s.URL,
+		"AWS_REGION=us-east-1",
+		"AWS_ACCESS_KEY_ID=test",
 		"AWS_SECRET_ACCESS_KEY=test-secret",
 	}
 }

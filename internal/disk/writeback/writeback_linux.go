@@ -11,8 +11,8 @@ func beginRange(f *os.File, from, n int64) error {
 }
 
 func awaitRange(f *os.File, from, n int64) error {
-	return unix.SyncFileRange(int(f.Fd()), from, n,
-		unix.SYNC_FILE_RANGE_WAIT_BEFORE|unix.SYNC_FILE_RANGE_WRITE|unix.SYNC_FILE_RANGE_WAIT_AFTER)
+	const flags = unix.SYNC_FILE_RANGE_WAIT_BEFORE | unix.SYNC_FILE_RANGE_WRITE | unix.SYNC_FILE_RANGE_WAIT_AFTER
+	return unix.SyncFileRange(int(f.Fd()), from, n, flags)
 }
 
 func allocateRange(f *os.File, from, n int64) {

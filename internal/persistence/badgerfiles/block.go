@@ -128,7 +128,8 @@ func (w *blockBuffer) decompress(b []byte, how options.CompressionType) ([]byte,
 func checkSum(data, sum []byte) error {
 	// The usual one has field 2, the sum, and CRC-32C, which is 0 and left out.
 	if len(sum) > 1 && sum[0] == 2<<3 {
-		if want, n := binary.Uvarint(sum[1:]); n == len(sum)-1 && want == uint64(crc32.Checksum(data, y.CastagnoliCrcTable)) {
+		want, n := binary.Uvarint(sum[1:])
+		if n == len(sum)-1 && want == uint64(crc32.Checksum(data, y.CastagnoliCrcTable)) {
 			return nil
 		}
 	}

@@ -20,10 +20,9 @@ import (
 // MayDropDeletions reports whether compactions may drop deletions without making deleted keys exist
 // again. c is nil for an engine in memory, which is never restarted.
 func (c *Compactions) MayDropDeletions(tables []badger.TableInfo) bool {
-	for i, t := range tables {
-		if t.Level == 0 && !slices.ContainsFunc(tables, func(low badger.TableInfo) bool {
-			return low.Level > 0 && Overlap(tables[i], low)
-		}) {
+	for _, t := range tables {
+		isBelow := func(low badger.TableInfo) bool { return low.Level > 0 && Overlap(t, low) }
+		if t.Level == 0 && !slices.ContainsFunc(tables, isBelow) {
 			return false
 		}
 	}

@@ -58,16 +58,16 @@ const nameFormat = "%d.%d-%d.%d-%d-%d-%d.%s"
 
 func (s *segment) pathWith(ext string) string {
 	seconds := max(s.time.Unix(), 0) //nolint:forbidigo // a date
-	return filepath.Join(s.log.opts.Dir,
-		fmt.Sprintf(nameFormat, s.from.Index, s.from.Seq, s.to.Index, s.to.Seq, seconds, s.size, s.rewrites, ext))
+	name := fmt.Sprintf(nameFormat, s.from.Index, s.from.Seq, s.to.Index, s.to.Seq, seconds, s.size, s.rewrites, ext)
+	return filepath.Join(s.log.opts.Dir, name)
 }
 
 // parseName returns the segment of a file, and its extension; that is empty for an unknown name.
 func (l *Log) parseName(name string) (s *segment, ext string) {
 	s = &segment{log: l, id: l.ids.Add(1), path: filepath.Join(l.opts.Dir, name)}
 	var seconds int64
-	_, err := fmt.Sscanf(name, nameFormat, &s.from.Index, &s.from.Seq, &s.to.Index, &s.to.Seq, &seconds, &s.size,
-		&s.rewrites, &ext)
+	_, err := fmt.Sscanf(name, nameFormat,
+		&s.from.Index, &s.from.Seq, &s.to.Index, &s.to.Seq, &seconds, &s.size, &s.rewrites, &ext)
 	if err != nil {
 		return nil, ""
 	}

@@ -46,8 +46,8 @@ func (db *DB) historyStart(eng *engineDir) (uint64, []history.DroppedPrefix, err
 	annotation, annotationErr := keys.ReadAnnotation(v)
 	var dropped record.Dropped
 	_, droppedErr := keys.Read(v, keys.DroppedKey(), &dropped)
-	return max(reset.GetIndex(), annotation.GetDroppedAt()), droppedPrefixes(&dropped), cmp.Or(resetErr,
-		annotationErr, droppedErr)
+	start := max(reset.GetIndex(), annotation.GetDroppedAt())
+	return start, droppedPrefixes(&dropped), cmp.Or(resetErr, annotationErr, droppedErr)
 }
 
 func droppedPrefixes(dropped *record.Dropped) (all []history.DroppedPrefix) {

@@ -47,10 +47,11 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		Help:    "Duration of operations on the engine; for set and delete, of the commits that contain them.",
 		Buckets: prometheus.ExponentialBuckets(2e-6, 4, 13), // 2 us to 33 s
 	}, []string{"operation"})
-	for _, op := range []string{
-		opGet, opScan, opCommit, opSet, opDelete, opChanges, opSnapshot, opReplace, opDigest, opMakeDurable,
-		opCompact, opGC,
-	} {
+	ops := []string{
+		opGet, opScan, opCommit, opSet, opDelete, opChanges,
+		opSnapshot, opReplace, opDigest, opMakeDurable, opCompact, opGC,
+	}
+	for _, op := range ops {
 		m.seconds[op] = seconds.WithLabelValues(op)
 		m.done[op] = operations.WithLabelValues(op, "success")
 		m.failed[op] = operations.WithLabelValues(op, "error")
@@ -79,54 +80,59 @@ func (m *metrics) register(db *DB) error {
 const DatabaseSizeHelp = "Bytes on disk, by type of file."
 
 func gauges(db *DB) []prometheus.Collector {
-	gauge := func(name, help string, labels prometheus.Labels, fn func() float64) prometheus.Collector {
-		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help, ConstLabels: labels}, fn)
+	gauge := func(name, help string, fn func() float64) prometheus.Collector {
+		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, fn)
 	}
 	size := func(kind string, of func(Usage) int64) prometheus.Collector {
-		return gauge("konsul_persistence_database_size_bytes", DatabaseSizeHelp,
-			prometheus.Labels{"type": kind}, func() float64 {
-				u, err := db.Usage()
-				if err != nil {
-					return 0
-				}
-				return float64(of(u))
-			})
+		opts := prometheus.GaugeOpts{
+			Name:        "konsul_persistence_database_size_bytes",
+			Help:        DatabaseSizeHelp,
+			ConstLabels: prometheus.Labels{"type": kind},
+		}
+		return prometheus.NewGaugeFunc(opts, func() float64 {
+			u, err := db.Usage()
+			if err != nil {
+				return 0
+			}
+			return float64(of(u))
+		})
 	}
 	return []prometheus.Collector{
 		size("sst", func(u Usage) int64 { return u.SST }),
 		size("vlog", func(u Usage) int64 { return u.VLog }),
 		size("mem", func(u Usage) int64 { return u.Mem }),
 		size("history", func(u Usage) int64 { return u.History }),
-		gauge("konsul_persistence_history_seconds",
-			"How far back the history has all changes of keys.", nil, func() float64 {
+		gauge("konsul_persistence_history_seconds", "How far back the history has all changes of keys.",
+			func() float64 {
 				report, _ := db.history.Report() // empty after an error
 				return report.Age().Seconds()
 			}),
 		gauge("konsul_persistence_history_quiet_seconds",
-			"How far back the history has the changes of rarely written keys.", nil, func() float64 {
+			"How far back the history has the changes of rarely written keys.",
+			func() float64 {
 				report, _ := db.history.Report()
 				return report.QuietAge().Seconds()
 			}),
 		gauge("konsul_persistence_history_shortened",
-			"1 if the history has lost quiet changes that are younger than the retention.", nil, func() float64 {
+			"1 if the history has lost quiet changes that are younger than the retention.",
+			func() float64 {
 				report, _ := db.history.Report()
 				if report.Shortened {
 					return 1
 				}
 				return 0
 			}),
-		gauge("konsul_persistence_published_index", "Newest index that readers see.", nil, func() float64 {
-			return float64(db.Published())
-		}),
+		gauge("konsul_persistence_published_index", "Newest index that readers see.",
+			func() float64 { return float64(db.Published()) }),
 		gauge("konsul_persistence_durable_index", "Everything up to this index survives a power cut without the log.",
-			nil, func() float64 { return float64(db.DurableIndex()) }),
-		gauge("konsul_persistence_floor_index", "Oldest index whose state is in the engine's tables. "+
-			"Older ones are in the history.", nil, func() float64 { return float64(db.Watermark()) }),
-		gauge("konsul_persistence_unverified_bytes", "Bytes of tables that are not verified yet.", nil, func() float64 {
-			return float64(db.store.Unverified())
-		}),
-		gauge("konsul_persistence_keys", "User keys.", nil, func() float64 { return float64(db.Counts().Keys) }),
-		gauge("konsul_persistence_services", "Services.", nil, func() float64 { return float64(db.Counts().Services) }),
+			func() float64 { return float64(db.DurableIndex()) }),
+		gauge("konsul_persistence_floor_index",
+			"Oldest index whose state is in the engine's tables. Older ones are in the history.",
+			func() float64 { return float64(db.Watermark()) }),
+		gauge("konsul_persistence_unverified_bytes", "Bytes of tables that are not verified yet.",
+			func() float64 { return float64(db.store.Unverified()) }),
+		gauge("konsul_persistence_keys", "User keys.", func() float64 { return float64(db.Counts().Keys) }),
+		gauge("konsul_persistence_services", "Services.", func() float64 { return float64(db.Counts().Services) }),
 	}
 }
 

@@ -70,7 +70,8 @@ func (w *tableRewriter) fillMemtable(ctx context.Context) error {
 // level zero.
 func (d *Dir) firstKeys() (firstKeys [][]byte) {
 	for _, t := range d.bdb.Tables() {
-		if left := badgerfiles.TableKey(t.Left); t.Level > 0 && len(left) > 0 && !bytes.HasPrefix(left, []byte(keys.BadgerPrefix)) {
+		left := badgerfiles.TableKey(t.Left)
+		if t.Level > 0 && len(left) > 0 && !bytes.HasPrefix(left, []byte(keys.BadgerPrefix)) {
 			firstKeys = append(firstKeys, left)
 		}
 	}

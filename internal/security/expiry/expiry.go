@@ -52,10 +52,10 @@ func (m Monitor) Warnings() (all []string) {
 		if time.Now().After(s.First.NotAfter) {
 			verb = "expired"
 		}
-		all = append(all,
-			fmt.Sprintf("the certificate %.100q in %s %s at %s: "+
-				"replace it (docs/guides/alerts.md#konsulcertificateexpires)",
-				s.First.Subject, s.Name, verb, s.First.NotAfter.UTC().Format(time.RFC3339)))
+		text := fmt.Sprintf("the certificate %.100q in %s %s at %s: "+
+			"replace it (docs/guides/alerts.md#konsulcertificateexpires)",
+			s.First.Subject, s.Name, verb, s.First.NotAfter.UTC().Format(time.RFC3339))
+		all = append(all, text)
 	}
 	return all
 }

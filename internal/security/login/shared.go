@@ -15,8 +15,8 @@ const gitHub = "token.actions.githubusercontent.com"
 // any repository can call a public workflow.
 var ownerClaims = map[string][]string{
 	gitHub: {
-		"repository_id", "repository_owner_id", "enterprise_id", "repository", "repository_owner", "enterprise",
-		"workflow_ref",
+		"repository_id", "repository_owner_id", "enterprise_id",
+		"repository", "repository_owner", "enterprise", "workflow_ref",
 	},
 	"gitlab.com":          {"project_id", "namespace_id", "project_path", "namespace_path", "sub"},
 	"agent.buildkite.com": {"organization_id", "pipeline_id", "organization_slug", "sub"},

@@ -36,7 +36,9 @@ func untrusted(err error) bool {
 	if errors.As(err, &unknown) {
 		return true
 	}
-	return errors.As(err, &alert) && alert.Op == "remote error" &&
-		(strings.Contains(alert.Err.Error(), "bad certificate") ||
-			strings.Contains(alert.Err.Error(), "unknown certificate authority"))
+	if !errors.As(err, &alert) || alert.Op != "remote error" {
+		return false
+	}
+	return strings.Contains(alert.Err.Error(), "bad certificate") ||
+		strings.Contains(alert.Err.Error(), "unknown certificate authority")
 }

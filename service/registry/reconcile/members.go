@@ -93,8 +93,8 @@ func (m *members) plan(v view) (todo []proto.Message, next trigger, err error) {
 			next.changes = []fsm.Filter{{Nodes: true}, {Services: true}, {NodeChecks: true}}
 			continue
 		}
-		todo = append(todo, unlessChanged(&command.Expect{Node: n.Id, ModifyIndex: n.ModifyIndex},
-			&command.Part{NodeDelete: &command.NodeDelete{Id: n.Id}}))
+		expect := &command.Expect{Node: n.Id, ModifyIndex: n.ModifyIndex}
+		todo = append(todo, unlessChanged(expect, &command.Part{NodeDelete: &command.NodeDelete{Id: n.Id}}))
 	}
 	return todo, next, nil
 }

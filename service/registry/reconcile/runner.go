@@ -152,8 +152,8 @@ func unlessChanged(expect *command.Expect, part *command.Part) proto.Message {
 
 // setNode replaces the record of a node; have is the one that was read, nil if there is none.
 func setNode(have, want *record.Node) proto.Message {
-	return unlessChanged(&command.Expect{Node: want.Id, ModifyIndex: have.GetModifyIndex()},
-		&command.Part{NodeSet: want})
+	expect := &command.Expect{Node: want.Id, ModifyIndex: have.GetModifyIndex()}
+	return unlessChanged(expect, &command.Part{NodeSet: want})
 }
 
 // registered returns the record of a node; nil if it has none.

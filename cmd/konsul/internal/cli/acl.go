@@ -146,7 +146,8 @@ func aclCheck(f *kvFlags) *cobra.Command {
 				if !decision.Allowed {
 					text = "not allowed: "
 				}
-				if err := f.done(cmd, map[string]any{"allowed": decision.Allowed, "because": decision.Because}, text+decision.Because); err != nil || decision.Allowed {
+				result := map[string]any{"allowed": decision.Allowed, "because": decision.Because}
+				if err := f.done(cmd, result, text+decision.Because); err != nil || decision.Allowed {
 					return err
 				}
 				return &ExitError{Code: exitFailed}

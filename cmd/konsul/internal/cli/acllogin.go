@@ -111,7 +111,8 @@ func loginRuleSet(f *kvFlags) *cobra.Command {
 				return usage(cmd, "%s: %w", what, err)
 			}
 			if !yes {
-				if err := f.confirmLockout(cmd, what, func(m *managers) { m.setLoginRule(args[0], rule.Policies) }); err != nil {
+				change := func(m *managers) { m.setLoginRule(args[0], rule.Policies) }
+				if err := f.confirmLockout(cmd, what, change); err != nil {
 					return err
 				}
 			}

@@ -45,16 +45,16 @@ func (f *kvFlags) issue(cmd *cobra.Command, out string, create func() (client.To
 	})
 	if err != nil && token.ID != "" {
 		return fmt.Errorf("token %s exists, but its secret could not be written to %s: %w; "+
-			"`konsul acl token rotate %s` makes another secret "+
-			"and ends the sessions of its name; `konsul acl bootstrap --help` says what to do if there is no other "+
-			"management token", token.ID, out, err, token.ID)
+			"`konsul acl token rotate %s` makes another secret and ends the sessions of its name; "+
+			"`konsul acl bootstrap --help` says what to do if there is no other management token",
+			token.ID, out, err, token.ID)
 	}
 	if err != nil {
 		return err
 	}
 	token.Secret = ""
-	return f.done(cmd, token,
-		fmt.Sprintf("The secret of token %s (%s) is in %s.", token.ID, readable([]byte(token.Name)), out))
+	text := fmt.Sprintf("The secret of token %s (%s) is in %s.", token.ID, readable([]byte(token.Name)), out)
+	return f.done(cmd, token, text)
 }
 
 // showSecret prints the secret on standard output and all else on standard error, so that a program

@@ -20,7 +20,8 @@ func backupList(f *kvFlags, keys *keyFile) *cobra.Command {
 			"scheduled backups.\n\n" +
 			"The list shows missing files. To find damaged files, use `konsul backup\n" +
 			"verify`.",
-		Example: "  konsul backup list\n  konsul backup list s3://backups/konsul\n" +
+		Example: "  konsul backup list\n" +
+			"  konsul backup list s3://backups/konsul\n" +
 			"  konsul backup list --http-addr 127.0.0.1:8502 --json",
 		Args: args(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -64,7 +64,10 @@ func backupRestore(f *kvFlags, keys *keyFile, offline LocalNode) *cobra.Command 
 			case o.WithACL && dataDir != "":
 				return usage(cmd, "--with-acl is for a running cluster: --data-dir always restores tokens and policies")
 			}
-			if err := cmp.Or(noKeyOnNode(cmd, onNode), notEmpty(cmd, "data-dir"), notEmpty(cmd, "until"), notEmpty(cmd, "cluster")); err != nil {
+			if err := noKeyOnNode(cmd, onNode); err != nil {
+				return err
+			}
+			if err := cmp.Or(notEmpty(cmd, "data-dir"), notEmpty(cmd, "until"), notEmpty(cmd, "cluster")); err != nil {
 				return err
 			}
 			in.paths = args
@@ -290,8 +293,8 @@ func restoreOffline(
 	if err != nil {
 		return explain("backup restore", err)
 	}
-	dir, err := offline.Restore(cmd.Context(),
-		RestoreTarget{ConfigFile: k.configFile, DataDir: dataDir, NodeID: nodeID, Keys: keys}, src)
+	target := RestoreTarget{ConfigFile: k.configFile, DataDir: dataDir, NodeID: nodeID, Keys: keys}
+	dir, err := offline.Restore(cmd.Context(), target, src)
 	meter.done()
 	if err != nil {
 		return explain("backup restore", err)
@@ -304,8 +307,7 @@ func restoreOffline(
 			"encrypted":  dir.Encrypted,
 			"access":     dir.Access,
 			"index":      chain.Header.Index,
-			"backup": describe("", chain.Header,
-				snapshot.Footer{}).BackupInfo,
+			"backup":     describe("", chain.Header, snapshot.Footer{}).BackupInfo,
 		})
 	}
 	fmt.Fprintf(cmd.OutOrStdout(),

@@ -184,10 +184,8 @@ func (f *benchFlags) target(cmd *cobra.Command) (*loadgen.HTTPTarget, error) {
 		}
 	}
 	f.cfg.Target = target
-	for flag, of := range map[string]loadgen.Workload{
-		"batch-size": loadgen.WorkloadBatch,
-		"writers":    loadgen.WorkloadWatch,
-	} {
+	workloadOf := map[string]loadgen.Workload{"batch-size": loadgen.WorkloadBatch, "writers": loadgen.WorkloadWatch}
+	for flag, of := range workloadOf {
 		switch set := cmd.Flags().Lookup(flag); {
 		case set.Changed && f.cfg.Workload != of:
 			return nil, usage(cmd, "--%s is for --workload %s", flag, of)

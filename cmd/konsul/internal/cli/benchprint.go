@@ -36,9 +36,10 @@ func printWatch(out io.Writer, r *loadgen.Result) error {
 	w := r.Watch
 	fmt.Fprintf(out,
 		"%s, %d watchers, %d writers, %d keys, values of %d bytes: %d writes in %.1f s, %.0f/s; %d events, %.0f/s\n",
-		r.Workload, w.Watchers, w.Writers, r.Keys, r.ValueSize, r.Requests, r.Seconds, r.OpsPerSec, w.Events,
-		w.EventsPerSec)
-	if err := table(out, [][]string{latencyHead, latencyRow("put", r.Latency), latencyRow("delivery", w.Delivery)}); err != nil {
+		r.Workload, w.Watchers, w.Writers, r.Keys, r.ValueSize,
+		r.Requests, r.Seconds, r.OpsPerSec, w.Events, w.EventsPerSec)
+	rows := [][]string{latencyHead, latencyRow("put", r.Latency), latencyRow("delivery", w.Delivery)}
+	if err := table(out, rows); err != nil {
 		return err
 	}
 	fmt.Fprintf(out, "events: %d missing, %d duplicates, %d out of order\n", w.Missing, w.Duplicates, w.OutOfOrder)

@@ -173,7 +173,8 @@ func (f *certFlags) write(cert, key string, p certs.Pair) error {
 		text []byte
 		mode fs.FileMode
 	}{{key, p.Key, 0o600}, {cert, p.Cert, 0o644}} {
-		if _, err := writeAtomically(root, file.name, file.mode, f.force, bytes.NewReader(file.text).WriteTo); err != nil {
+		content := bytes.NewReader(file.text)
+		if _, err := writeAtomically(root, file.name, file.mode, f.force, content.WriteTo); err != nil {
 			return err
 		}
 	}

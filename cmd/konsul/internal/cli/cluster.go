@@ -65,8 +65,8 @@ func clusterStatus(f *kvFlags) *cobra.Command {
 				if err := c.Admin().Ready(cmd.Context()); errors.Is(err, client.ErrNotReady) {
 					why = Reason(err)
 				}
-				return errors.Join(printStatus(cmd.OutOrStdout(), status, why), left.print(cmd.OutOrStdout()),
-					backupFailure(status))
+				out := cmd.OutOrStdout()
+				return errors.Join(printStatus(out, status, why), left.print(out), backupFailure(status))
 			})
 		},
 	}
@@ -155,9 +155,8 @@ func printTroubles(out io.Writer, s client.Status) error {
 				"stop it and run `konsul cluster reset --data-dir DIR --http-addr OTHER-NODES`")
 		}
 		if p.Voter && p.Unreachable && s.LeaderID != "" {
-			found = append(found,
-				fmt.Sprintf("%s: unreachable; "+
-					"start it, or, if its data is lost, remove it with `konsul cluster leave %s`", label, p.ID))
+			found = append(found, fmt.Sprintf("%s: unreachable; "+
+				"start it, or, if its data is lost, remove it with `konsul cluster leave %s`", label, p.ID))
 		}
 		if p.Stalled {
 			found = append(found, label+": its disk hangs or fails; check that disk, and use the other nodes")
@@ -263,12 +262,10 @@ func memberLabel(s client.Status, id string) string {
 }
 
 func printPeers(out io.Writer, peers []client.Peer) error {
-	rows := [][]string{
-		{
-			"NODE", "RAFT ADDRESS", "API ADDRESS", "ROLE", "HEALTHY", "APPLIED", "HISTORY", "LAST CONTACT",
-			"VERSION", "FORMAT",
-		},
-	}
+	rows := [][]string{{
+		"NODE", "RAFT ADDRESS", "API ADDRESS", "ROLE", "HEALTHY", "APPLIED", "HISTORY", "LAST CONTACT",
+		"VERSION", "FORMAT",
+	}}
 	withIDs := slices.ContainsFunc(peers, hasOwnName)
 	if withIDs {
 		rows[0] = append(rows[0], "ID")
@@ -364,18 +361,17 @@ func clusterJoin(f *kvFlags) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return f.run(cmd, "cluster join "+args[0], func(c *client.Client) error {
 				if n := len(c.Cluster().Nodes(cmd.Context())); n > len(c.Addresses()) {
-					return usage(cmd,
-						"which of the nodes at the %d addresses is to join? Give its own name or IP address "+
-							"in --http-addr", n)
+					return usage(cmd, "which of the nodes at the %d addresses is to join? "+
+						"Give its own name or IP address in --http-addr", n)
 				}
 				if status, ok := memberAlready(cmd.Context(), c, args[0]); ok {
-					return f.done(cmd,
-						map[string]any{
-							"cluster_id": status.ClusterID,
-							"node_id":    status.NodeID,
-							"leader_id":  status.LeaderID,
-						},
-						fmt.Sprintf("%s is a member of the cluster %s already", status.NodeID, status.ClusterID))
+					result := map[string]any{
+						"cluster_id": status.ClusterID,
+						"node_id":    status.NodeID,
+						"leader_id":  status.LeaderID,
+					}
+					text := fmt.Sprintf("%s is a member of the cluster %s already", status.NodeID, status.ClusterID)
+					return f.done(cmd, result, text)
 				}
 				joined, err := join(cmd.Context(), c, args[0])
 				if err != nil {

@@ -34,8 +34,8 @@ func (f *kvFlags) onHostAgent(cmd *cobra.Command, fn func(*client.Client) error)
 				Reason(err))
 		}
 		if errors.Is(err, client.ErrForbidden) { // the refused token may be the agent's default token
-			return fmt.Errorf("%s; use --token-file with a management token, or one with hosts: {NAME: "+
-				"write} or agents: {NAME: write}", Reason(err))
+			return fmt.Errorf("%s; use --token-file with a management token, "+
+				"or one with hosts: {NAME: write} or agents: {NAME: write}", Reason(err))
 		}
 		return err
 	})

@@ -83,8 +83,8 @@ func (i *consulImport) register(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&i.withACL, "with-acl", false,
 		"with --from-consul: also copy the policies, and the tokens with their secrets")
 	cmd.Flags().BoolVar(&i.delete, "delete", false,
-		"with --state: also delete the keys, services, "+
-			"nodes and (with --with-acl) tokens and policies that an earlier import copied and Consul no longer has")
+		"with --state: also delete the keys, services, nodes and (with --with-acl) tokens and policies "+
+			"that an earlier import copied and Consul no longer has")
 }
 
 // args checks the arguments of the command: a file, unless the data comes from Consul.
@@ -162,8 +162,9 @@ func (i *consulImport) run(cmd *cobra.Command, f *kvFlags, o migrate.Options) er
 		if errors.Is(err, context.Canceled) {
 			err = errors.New("interrupted; import again to continue")
 		}
-		if err != nil && report.Keys+report.Unchanged+report.Deleted+report.Refused.Count+report.Policies.Copied+
-			report.Tokens.Copied == 0 {
+		keys := report.Keys + report.Unchanged + report.Deleted
+		handled := keys + report.Refused.Count + report.Policies.Copied + report.Tokens.Copied
+		if err != nil && handled == 0 {
 			return err
 		}
 		if err == nil && report.Keys+report.Unchanged+report.Skipped == 0 {

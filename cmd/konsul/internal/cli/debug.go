@@ -250,7 +250,10 @@ func (f *kvFlags) logLevels(cmd *cobra.Command, c *client.Client, nodes []cluste
 	for i, n := range nodes {
 		if errs[i] != nil {
 			failures = append(failures, n.ID+": "+Reason(errs[i]))
-		} else if err := f.done(cmd, map[string]any{"node_id": n.ID, "level": levels[i]}, n.ID+": "+levels[i]); err != nil {
+			continue
+		}
+		result := map[string]any{"node_id": n.ID, "level": levels[i]}
+		if err := f.done(cmd, result, n.ID+": "+levels[i]); err != nil {
 			return err
 		}
 	}

@@ -94,8 +94,8 @@ func (x *consulExport) next() error {
 	err := x.in.Decode(&element)
 	if err == nil {
 		// Unknown and repeated fields are errors, or a misspelt "value" would empty the key.
-		err = jsonv2.Unmarshal(element, &record, jsonv2.RejectUnknownMembers(true),
-			jsonv2.MatchCaseInsensitiveNames(true))
+		err = jsonv2.Unmarshal(element, &record,
+			jsonv2.RejectUnknownMembers(true), jsonv2.MatchCaseInsensitiveNames(true))
 	}
 	if err != nil {
 		return fmt.Errorf("key %d of the array: %s", x.count+1, jsonProblem(err))

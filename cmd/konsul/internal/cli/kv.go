@@ -41,7 +41,8 @@ func kvGet(f *kvFlags) *cobra.Command {
 		Long: "Print the value of a key. A pipe or a file gets the exact bytes. A terminal\n" +
 			"shows control characters escaped, and gets a final newline. With --detail or\n" +
 			"--json, also print its indexes, TTL, session, time and author.",
-		Example: "  konsul kv get app/config\n  konsul kv get app/logo > logo.png\n" +
+		Example: "  konsul kv get app/config\n" +
+			"  konsul kv get app/logo > logo.png\n" +
 			"  konsul kv get jobs/cleanup --detail\n" +
 			"  konsul kv get app/config --at 1042    # as it was at index 1042\n" +
 			"  konsul kv get app/config --at 10m     # as it was 10 minutes ago",

@@ -42,8 +42,8 @@ func kvDelete(f *kvFlags) *cobra.Command {
 			}
 			return f.run(cmd, what, func(c *client.Client) error {
 				if guarded {
-					result, err := commitOp(cmd, c, withCAS(cmd, client.OpDelete(args[0]), cas), guarded,
-						client.Message(message))
+					op := withCAS(cmd, client.OpDelete(args[0]), cas)
+					result, err := commitOp(cmd, c, op, guarded, client.Message(message))
 					if err != nil {
 						return err
 					}
@@ -145,9 +145,8 @@ func checkUndo(cmd *cobra.Command, f *kvFlags, c *client.Client, prefix string) 
 	defer cancel()
 	undoable, err := c.Changes().CanUndoDeletion(ctx, prefix)
 	if err == nil && !undoable {
-		fmt.Fprintln(cmd.ErrOrStderr(),
-			"warning: this deletion cannot be undone, because the keys are too large for the history, "+
-				"or excluded from it")
+		fmt.Fprintln(cmd.ErrOrStderr(), "warning: this deletion cannot be undone, "+
+			"because the keys are too large for the history, or excluded from it")
 	}
 	return undoable, err
 }

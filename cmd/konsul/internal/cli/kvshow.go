@@ -108,7 +108,9 @@ func (p *changePrinter) find(key string) (client.LogEntry, error) {
 	if event, ok := p.findEvent(); ok {
 		reason = event.DescribeIndex()
 	} else if err != nil || log.Incomplete {
-		exit, code, reason = exitFailed, "compacted", "this node's history no longer has a change of "+subject+" at this index"
+		exit = exitFailed
+		code = "compacted"
+		reason = "this node's history no longer has a change of " + subject + " at this index"
 	}
 	text := fmt.Sprintf("kv show %d: %s; `konsul kv log` lists the changes", p.index, reason)
 	return client.LogEntry{}, &ExitError{

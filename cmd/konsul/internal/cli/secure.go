@@ -18,8 +18,8 @@ var secureFlags = []struct {
 }{
 	{
 		"cacert", clientenv.CACertVar,
-		"file with the certificate authorities that sign the nodes' certificates (default: the " +
-			"system's)", func(s *Secure) *string { return &s.CACert },
+		"file with the certificate authorities that sign the nodes' certificates (default: the system's)",
+		func(s *Secure) *string { return &s.CACert },
 	},
 	{
 		"client-cert", clientenv.ClientCertVar, "file with a client certificate, for nodes that ask for one",

@@ -246,8 +246,8 @@ func serviceHeartbeat(f *kvFlags) *cobra.Command {
 				if err := c.Heartbeat(cmd.Context(), args[0], id); err != nil {
 					return err
 				}
-				return f.done(cmd, map[string]any{"name": args[0], "id": cmp.Or(id, args[0])},
-					instanceName(args[0], id)+" is renewed")
+				result := map[string]any{"name": args[0], "id": cmp.Or(id, args[0])}
+				return f.done(cmd, result, instanceName(args[0], id)+" is renewed")
 			})
 		},
 	}
@@ -335,7 +335,8 @@ func serviceCheck(f *kvFlags) *cobra.Command {
 			}
 			what := "service check " + readable([]byte(args[0])) + " " + readable([]byte(args[1]))
 			return f.run(cmd, what, func(c *client.Client) error {
-				if err := c.UpdateCheck(cmd.Context(), args[0], id, args[1], client.CheckStatus(status), output); err != nil {
+				err := c.UpdateCheck(cmd.Context(), args[0], id, args[1], client.CheckStatus(status), output)
+				if err != nil {
 					return err
 				}
 				return f.done(cmd,

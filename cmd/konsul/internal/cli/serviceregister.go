@@ -157,8 +157,8 @@ func metaPairs(cmd *cobra.Command, texts []string) (map[string]string, error) {
 }
 
 func (f *registerFlags) registered(cmd *cobra.Command, result client.RegisterResult) error {
-	return f.done(cmd, result,
-		fmt.Sprintf("%s is registered (index %d)", instanceName(result.Name, result.ID), result.ModifyIndex))
+	text := fmt.Sprintf("%s is registered (index %d)", instanceName(result.Name, result.ID), result.ModifyIndex)
+	return f.done(cmd, result, text)
 }
 
 // keepRegistered keeps the instance registered until an interrupt.

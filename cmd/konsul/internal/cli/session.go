@@ -131,8 +131,8 @@ func sessionEndDelay(f *kvFlags) *cobra.Command {
 				if ended == 0 {
 					hintUnusedPattern(cmd, c, key)
 				}
-				return f.done(cmd, map[string]any{"ended": ended},
-					plural(ended, "lock delay is", "lock delays are")+" ended")
+				text := plural(ended, "lock delay is", "lock delays are") + " ended"
+				return f.done(cmd, map[string]any{"ended": ended}, text)
 			})
 		},
 	}

@@ -60,15 +60,19 @@ func compareLogs(all []client.Status) (out survivors) {
 		if s.LastLogIndex == 0 || s.State == stateRemoved || otherCluster {
 			continue
 		}
-		if cmp.Or(cmp.Compare(s.LastLogTerm, newest.LastLogTerm),
-			cmp.Compare(s.LastLogIndex, newest.LastLogIndex)) > 0 {
+		byTerm := cmp.Compare(s.LastLogTerm, newest.LastLogTerm)
+		byIndex := cmp.Compare(s.LastLogIndex, newest.LastLogIndex)
+		if cmp.Or(byTerm, byIndex) > 0 {
 			newest = s
 		}
 		out.add(s.Peers)
 	}
 	slices.SortFunc(out.nodes, func(a, b client.Peer) int {
-		return cmp.Or(cmp.Compare(b.LastLogTerm, a.LastLogTerm), cmp.Compare(b.LastLogIndex, a.LastLogIndex),
-			cmp.Compare(a.ID, b.ID))
+		return cmp.Or(
+			cmp.Compare(b.LastLogTerm, a.LastLogTerm),
+			cmp.Compare(b.LastLogIndex, a.LastLogIndex),
+			cmp.Compare(a.ID, b.ID),
+		)
 	})
 	for _, p := range newest.Peers {
 		if p.Voter {

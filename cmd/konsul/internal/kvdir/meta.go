@@ -101,8 +101,8 @@ func (u *update) ttlLines() string {
 	seconds := map[string]int64{}
 	for key, entry := range u.state.Entries {
 		if entry.ExpiresIn > 0 {
-			seconds[strings.TrimPrefix(key, u.options.Prefix)] = int64((entry.ExpiresIn +
-				time.Second - 1) / time.Second)
+			roundedUp := (entry.ExpiresIn + time.Second - 1) / time.Second
+			seconds[strings.TrimPrefix(key, u.options.Prefix)] = int64(roundedUp)
 		}
 	}
 	var lines strings.Builder

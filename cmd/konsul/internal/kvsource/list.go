@@ -57,8 +57,8 @@ func appendScalar(dst []byte, n *yaml.Node) ([]byte, error) {
 		errDecode := n.Decode(&value)
 		text, errEncode := json.Marshal(value)
 		if errDecode != nil || errEncode != nil {
-			return append(dst,
-				n.Value...), fmt.Errorf("a list is stored as JSON, which cannot have %.100s; put it in quotes", n.Value)
+			err := fmt.Errorf("a list is stored as JSON, which cannot have %.100s; put it in quotes", n.Value)
+			return append(dst, n.Value...), err
 		}
 		return append(dst, text...), nil
 	}

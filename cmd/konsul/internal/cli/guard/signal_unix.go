@@ -14,9 +14,10 @@ import (
 // Signals returns the signals that are passed on to the command, except the signals that this
 // program ignores (nohup, a background job): the command ignores them, too.
 func Signals() (signals []os.Signal) {
-	for _, s := range []os.Signal{
+	all := []os.Signal{
 		syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGUSR1, syscall.SIGUSR2,
-	} {
+	}
+	for _, s := range all {
 		if !signal.Ignored(s) {
 			signals = append(signals, s)
 		}

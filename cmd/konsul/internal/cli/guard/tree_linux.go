@@ -42,13 +42,18 @@ func Start(c Command) (*Job, error) {
 	if err != nil {
 		return nil, errors.Join(err, ordersRead.Close(), orders.Close())
 	}
+	args := []string{
+		os.Args[0], guardianCommand, c.KillAfter.String(), c.HoldTimeout.String(),
+		strconv.FormatBool(c.Leave), strconv.FormatBool(c.Foreground), c.Path,
+	}
 	guardian := &exec.Cmd{
-		Path: "/proc/self/exe", // the file on disk may have been replaced by another version
-		Args: append([]string{
-			os.Args[0], guardianCommand, c.KillAfter.String(), c.HoldTimeout.String(), strconv.FormatBool(c.Leave),
-			strconv.FormatBool(c.Foreground), c.Path,
-		}, c.Args...),
-		Env: c.Env, Stdin: c.Stdin, Stdout: c.Stdout, Stderr: c.Stderr, WaitDelay: c.WaitDelay,
+		Path:        "/proc/self/exe", // the file on disk may have been replaced by another version
+		Args:        append(args, c.Args...),
+		Env:         c.Env,
+		Stdin:       c.Stdin,
+		Stdout:      c.Stdout,
+		Stderr:      c.Stderr,
+		WaitDelay:   c.WaitDelay,
 		ExtraFiles:  []*os.File{ordersRead, reportWrite},
 		SysProcAttr: &syscall.SysProcAttr{Setpgid: true}, // so that it does not get signals for this program's group
 	}
@@ -116,13 +121,14 @@ func RunGuardian(args []string) (status int, is bool) {
 		return CannotRun, true
 	}
 	_ = report.Close()
-	return (&guard{
+	g := &guard{
 		killAfter:   killAfter,
 		holdTimeout: holdTimeout,
 		leave:       args[3] == "true",
 		orders:      readOrders(),
 		stderr:      os.Stderr,
-	}).follow(t), true
+	}
+	return g.follow(t), true
 }
 
 func readOrders() <-chan byte {

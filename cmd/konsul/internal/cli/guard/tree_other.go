@@ -28,13 +28,14 @@ func Start(c Command) (*Job, error) {
 	orders := make(chan byte, 16)
 	j := &Job{Order: func(o byte) { orders <- o }, Ended: make(chan struct{})}
 	go func() {
-		j.Status = (&guard{
+		g := &guard{
 			killAfter:   c.KillAfter,
 			holdTimeout: c.HoldTimeout,
 			leave:       c.Leave,
 			orders:      orders,
 			stderr:      c.Stderr,
-		}).follow(t)
+		}
+		j.Status = g.follow(t)
 		close(j.Ended)
 	}()
 	return j, nil
