@@ -59,7 +59,7 @@ type registryPage struct {
 	c      *call
 	v      *registry.View
 	filter string // in lower case
-	// inherited has the reasons that nodes pass on, because many rows may have the same node.
+	// inherited caches inheritedReasons, because many rows may have the same node.
 	inherited map[string]reasons
 }
 
@@ -96,17 +96,18 @@ type checkResult struct {
 	Changed time.Time
 }
 
-// result returns the result of a check of a service, or of a node if name is "".
-func (p *registryPage) result(name string, check *record.Check) checkResult {
-	output := registry.CheckOutput(p.c.Caller(), name, check)
+// resultOf returns the result of a check of a service, or of a node if service is "".
+func (p *registryPage) resultOf(service string, check *record.Check) checkResult {
+	output := registry.CheckOutput(p.c.Caller(), service, check)
+	ofNode := service == ""
 	return checkResult{
 		Check:       check,
 		ShownTarget: registry.ShownTarget(check.Target),
 		ShownOutput: output,
 		Hidden:      output != check.Output,
-		Lease:       name == "" && check.Id == registrystate.SerfHealth && check.Kind == record.Check_TTL,
+		Lease:       ofNode && check.Id == registrystate.SerfHealth && check.Kind == record.Check_TTL,
 		Maintenance: registrystate.IsMaintenance(check),
-		OfNode:      name == "",
+		OfNode:      ofNode,
 		TTL:         time.Duration(check.Ttl),
 		Changed:     record.WallTime(check.Time),
 	}
@@ -119,28 +120,29 @@ func checksFailingFirst(all iter.Seq[*record.Check]) (_ iter.Seq[*record.Check],
 	return failingFirst(all, all, t, (*record.Check).GetStatus), t
 }
 
-// checks returns a page of the checks of a service, or of a node if name is "".
-func (p *registryPage) checks(name string, all iter.Seq[*record.Check]) part[checkResult] {
+// checks returns a page of the checks of a service, or of a node if service is "".
+func (p *registryPage) checks(service string, all iter.Seq[*record.Check]) part[checkResult] {
 	sorted, _ := checksFailingFirst(all)
-	return paginate(p.c, "checks", sorted, func(check *record.Check) checkResult { return p.result(name, check) })
+	row := func(check *record.Check) checkResult { return p.resultOf(service, check) }
+	return paginate(p.c, "checks", sorted, row)
 }
 
 // maxReasons bounds the checks that a row shows of an instance, and those of a node.
 const maxReasons = 3
 
-// reasons has the worst of the checks that do not pass, and the number of the others.
+// reasons explains why an instance or a node does not pass. It has the worst of the failing checks,
+// and the number of the others.
 type reasons struct {
 	Shown []checkResult
 	More  int
 }
 
-// reasons returns the reasons among the checks of a service, or of a node if name is "".
-func (p *registryPage) reasons(name string, all iter.Seq[*record.Check]) (r reasons) {
-	sorted, t := checksFailingFirst(seq.Where(all, func(check *record.Check) bool {
-		return check.Status > record.Status_PASSING
-	}))
+// reasonsAmong selects the reasons from the checks of a service, or of a node if service is "".
+func (p *registryPage) reasonsAmong(service string, all iter.Seq[*record.Check]) (r reasons) {
+	fails := func(check *record.Check) bool { return check.Status > record.Status_PASSING }
+	sorted, t := checksFailingFirst(seq.Where(all, fails))
 	for check := range sorted {
-		r.Shown = append(r.Shown, p.result(name, check))
+		r.Shown = append(r.Shown, p.resultOf(service, check))
 		if len(r.Shown) == maxReasons {
 			break
 		}
@@ -149,17 +151,29 @@ func (p *registryPage) reasons(name string, all iter.Seq[*record.Check]) (r reas
 	return r
 }
 
-// nodeReasons returns the reasons among checks of a node, after the loss of a member.
+// nodeReasons selects the reasons from the checks of a node. If the node is a lost member, that
+// reason comes first.
 func (p *registryPage) nodeReasons(n *record.Node, checks iter.Seq[*record.Check]) reasons {
-	r := p.reasons("", checks)
+	r := p.reasonsAmong("", checks)
 	if n.Member && n.Lost {
-		r.Shown = slices.Insert(r.Shown, 0, checkResult{Check: registrystate.MemberCheck(n), OfNode: true, Lost: true})
+		lost := checkResult{Check: registrystate.MemberCheck(n), OfNode: true, Lost: true}
+		r.Shown = slices.Insert(r.Shown, 0, lost)
 	}
 	return r
 }
 
-// instance is an instance together with the reasons for its status.
-type instance struct {
+// inheritedReasons returns the reasons that a node passes on to its instances.
+func (p *registryPage) inheritedReasons(node string) reasons {
+	r, known := p.inherited[node]
+	if !known {
+		r = p.nodeReasons(p.v.Node(node), slices.Values(p.v.InheritedChecks(node)))
+		p.inherited[node] = r
+	}
+	return r
+}
+
+// instanceRow is an instance together with the reasons for its status.
+type instanceRow struct {
 	registrystate.Instance
 	Endpoint, NodeName string
 	// ShowsNode is set if the token may read the node. Otherwise Inherited is empty, and
@@ -170,15 +184,15 @@ type instance struct {
 	At                      uint64 // the index for links
 }
 
-func (p *registryPage) instance(in registrystate.Instance) instance {
-	out := instance{
+func (p *registryPage) describeInstance(in registrystate.Instance) instanceRow {
+	out := instanceRow{
 		Instance:      in,
 		Endpoint:      endpoint(in),
 		NodeName:      p.v.NodeName(in.Node),
 		ShowsNode:     p.v.ShowsNode(in.Node),
 		Shared:        in.Node == record.SharedNode,
 		OutOfRotation: slices.ContainsFunc(in.Checks, registrystate.IsMaintenance),
-		Own:           p.reasons(in.Name, slices.Values(in.Checks)),
+		Own:           p.reasonsAmong(in.Name, slices.Values(in.Checks)),
 		At:            p.c.at,
 	}
 	switch {
@@ -186,10 +200,7 @@ func (p *registryPage) instance(in registrystate.Instance) instance {
 	case !out.ShowsNode:
 		out.HiddenReason = true
 	default:
-		if _, ok := p.inherited[in.Node]; !ok {
-			p.inherited[in.Node] = p.nodeReasons(p.v.Node(in.Node), slices.Values(p.v.InheritedChecks(in.Node)))
-		}
-		out.Inherited = p.inherited[in.Node]
+		out.Inherited = p.inheritedReasons(in.Node)
 	}
 	return out
 }

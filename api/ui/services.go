@@ -72,7 +72,7 @@ func (p *registryPage) instances(notPassing, all iter.Seq[registrystate.Instance
 	t := countFailing(notPassing)
 	t.Total = total
 	found := seq.Where(failingFirst(notPassing, all, t, registrystate.Instance.Status), p.matchesInstance)
-	return data{"Tally": t, "Instances": paginate(p.c, "skip", found, p.instance)}
+	return data{"Tally": t, "Instances": paginate(p.c, "skip", found, p.describeInstance)}
 }
 
 func instancePage(c *call) error {
@@ -89,8 +89,10 @@ func instancePage(c *call) error {
 	}
 	p := newRegistryPage(c, res.View)
 	return c.page("instance", quote(id), data{
-		"Instance": p.instance(in), "Left": c.left(in.Deadline), "Checks": p.checks(name, slices.Values(in.Checks)),
-		"Writes": c.at == 0 && c.Caller().Allows(permission.OnNamed(acl.Services, acl.Write).For([]byte(name))),
+		"Instance": p.describeInstance(in),
+		"Left":     c.left(in.Deadline),
+		"Checks":   p.checks(name, slices.Values(in.Checks)),
+		"Writes":   c.at == 0 && c.Caller().Allows(permission.OnNamed(acl.Services, acl.Write).For([]byte(name))),
 	})
 }
 
