@@ -214,6 +214,12 @@ func TestRestoreFromSendsOnce(t *testing.T) {
 		if !errors.Is(err, broken) || client.IsUnknownOutcome(err) {
 			t.Errorf("what was to be sent cannot be read: %v", err)
 		}
+		cut := fmt.Errorf("the source is not complete: %w", io.EOF)
+		_, err = transferClient(t, 10*time.Second, works).Backups().RestoreFrom(t.Context(),
+			io.MultiReader(strings.NewReader("a part"), iotest.ErrReader(cut)), client.RestoreOptions{})
+		if err == nil || !strings.Contains(err.Error(), "reading the data to send") {
+			t.Errorf("an error that wraps io.EOF: %v", err)
+		}
 		hang := make(chan struct{})
 		stands := streams(t, func(http.ResponseWriter, *http.Request) { <-hang })
 		defer close(hang)

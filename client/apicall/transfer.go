@@ -163,7 +163,7 @@ func (s *source) Read(p []byte) (int, error) {
 	defer s.mu.Unlock()
 	s.any = true
 	n, err := s.r.Read(p)
-	if err != nil && !errors.Is(err, io.EOF) {
+	if err != nil && err != io.EOF { // for net/http, an error that wraps io.EOF is a failure
 		s.err = err
 	}
 	return n, err
