@@ -148,12 +148,14 @@ func TestHostLeaveCommand(t *testing.T) {
 	agent, _ := startHostAgent(t, "--servers", server.url, "--node-name", "a", "--dns-addr=",
 		"--http-addr", "127.0.0.1:0")
 	agent.logs("the host is in the catalog")
-	code, _, _ := command(t, nil, "host", "leave", "--http-addr", agent.url+","+server.url)
+	code, _, stderr := command(t, nil, "host", "leave", "--http-addr", agent.url+","+server.url)
 	assert.Equal(t, exitUsage, code)
-	code, _, _ = command(t, nil, "host", "leave", "--http-addr", server.url)
-	assert.NotZero(t, code)
+	assert.Contains(t, stderr, "the command is for one host agent")
+	code, _, stderr = command(t, nil, "host", "leave", "--http-addr", server.url)
+	assert.Equal(t, exitUsage, code)
+	assert.Contains(t, stderr, "only a host agent has it")
 
-	code, _, stderr := command(t, nil, "host", "leave", "--http-addr", agent.url)
+	code, _, stderr = command(t, nil, "host", "leave", "--http-addr", agent.url)
 	require.Zero(t, code, stderr)
 	assert.Zero(t, agent.wait())
 	assert.NotContains(t, server.body("/v1/health/node/a"), "passing")

@@ -96,14 +96,15 @@ func TestImportConsulsExport(t *testing.T) {
 	for _, c := range []struct{ doc, says string }{
 		{`[{"key":"a","value":"eA=="},{"flags":1}]`, "element 2 of the array has no key"},
 		{`[{"key":"a","value":"!"}]`, "key 1 of the array: illegal base64"},
-		{`[{"key":"a","value":"eA=="}`, "not complete"},
+		{`[{"key":"a","value":"eA=="}`, "reading the data to send: the array of keys is not complete"},
 		{`[{"key":"a","valeu":"eA=="}]`, `unknown field "valeu"`},
 		{`[{"key":"a","value":"eA==","Key":"b"}]`, "duplicate"},
 		{"[{\"key\":\"\xff\"}]", "invalid UTF-8"},
 		{`[] []`, "unexpected data after the array"},
 		{`[{"key":"a","value":"eA=="},{"key":"","value":"eA=="}]`, "line 2"},
 	} {
-		if o := execute(t, c.doc, "import", at, "-"); o.code == 0 || !strings.Contains(o.stderr, c.says) {
+		o := execute(t, c.doc, "import", at, "-")
+		if o.code != exitUsage || !strings.Contains(o.stderr, c.says) {
 			t.Errorf("%s: %+v, want %q", c.doc, o, c.says)
 		}
 	}

@@ -33,6 +33,9 @@ func (f *kvFlags) onHostAgent(cmd *cobra.Command, fn func(*client.Client) error)
 			return fmt.Errorf("%s; is `konsul host-agent` running there? Name its address with --http-addr",
 				Reason(err))
 		}
+		if client.IsNotFound(err) { // a server has no such endpoint; exitNotFound would mean a missing host
+			return usage(cmd, "%s", Reason(err))
+		}
 		if errors.Is(err, client.ErrForbidden) { // the refused token may be the agent's default token
 			return fmt.Errorf("%s; use --token-file with a management token, "+
 				"or one with hosts: {NAME: write} or agents: {NAME: write}", Reason(err))

@@ -32,6 +32,8 @@ func explain(what string, err error) error {
 		code = exitNotFound
 	case errors.As(err, &apiErr) && (apiErr.Code == "bad_request" || apiErr.Code == "too_large"):
 		code = exitUsage // the same exit code as a usage error that the command detects
+	case errors.As(err, new(invalidExportError)):
+		code = exitUsage // as for a document that the node refuses
 	}
 	text := Reason(err)
 	if apiErr != nil && apiErr.Op >= 0 {

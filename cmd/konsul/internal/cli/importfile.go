@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 
 	jsonv2 "github.com/go-json-experiment/json"
 )
@@ -50,14 +51,27 @@ type consulExport struct {
 	ended bool
 }
 
+// invalidExportError means that the input is not a valid output of `consul kv export`.
+type invalidExportError struct{ error }
+
+// isReadError reports whether err comes from the file or pipe, and not from its content.
+func isReadError(err error) bool {
+	_, ok := errors.AsType[*fs.PathError](err)
+	return ok
+}
+
 // Read implements io.Reader.
 func (x *consulExport) Read(p []byte) (int, error) {
 	for x.out.Len() == 0 {
 		if x.ended {
 			return 0, io.EOF
 		}
-		if err := x.next(); err != nil {
+		err := x.next()
+		if isReadError(err) {
 			return 0, err
+		}
+		if err != nil {
+			return 0, invalidExportError{err}
 		}
 	}
 	return x.out.Read(p)
@@ -92,6 +106,9 @@ func (x *consulExport) next() error {
 	}
 	var element json.RawMessage
 	err := x.in.Decode(&element)
+	if isReadError(err) {
+		return err
+	}
 	if err == nil {
 		// Unknown and repeated fields are errors, or a misspelt "value" would empty the key.
 		err = jsonv2.Unmarshal(element, &record,
