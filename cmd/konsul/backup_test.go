@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/internal/security/encryption"
@@ -63,33 +64,83 @@ func TestBackupCommandsTakeFilesOnly(t *testing.T) {
 	require.NoError(t, syscall.Mkfifo("pipe", 0o600))
 	require.NoError(t, syscall.Mkfifo("backups/pipe", 0o600))
 	before := found(t)
-	for _, name := range []string{
-		"sub", "sub/", "new-one/", ".", "..", "sub/..", "/", "link", "dangling", "pipe", "/dev/null", "a\nb",
-		"a\x00b", "precious/x",
-		strings.Repeat("a", 300), ".konsul-0011223344556677.tmp",
-	} {
-		code, text := konsul("save", name)
-		require.Equal(t, 1, code, "%q: %s", name, text)
-		require.Equal(t, 1, strings.Count(text, "\n"), "%q: %s", name, text)
-		require.Equal(t, before, found(t), "after saving to %q", name)
-	}
-	for _, args := range [][]string{
-		{"save", "--on-node", "../precious"}, {"save", "--on-node", "link"}, {"save", "--on-node", "pipe"},
-		{"save", "--on-node", "/etc/x"}, {"save", "--on-node", "a\nb"},
-		{"restore", "--on-node", "../precious"}, {"restore", "--on-node", "link"}, {"restore", "--on-node", "pipe"},
-		{"restore", "--on-node", "/etc/passwd"}, {"restore", "--on-node", ""},
-		{"restore", "sub"}, {"restore", "precious"}, {"restore", "dangling"}, {"restore", "/dev/null"},
-		{"restore", "/dev/zero"}, {"restore", ""}, {"restore", "a\x00b"}, {"restore", "good.snap", "good.snap"},
-		{"restore", "precious", "--data-dir", "other"}, {"inspect", "sub"}, {"inspect", "precious"},
-		{"inspect", "/dev/zero"}, {"inspect", ""},
-	} {
-		if args[0] == "restore" {
-			args = append([]string{"restore", "--yes"}, args[1:]...)
+
+	const (
+		exitNotFound = 3
+		irregular    = "exists and is not a regular file"
+		noBackup     = "not a konsul snapshot"
+	)
+	type refusal struct{ name, file, says string }
+	refuses := func(subcommand string, wantCode int, cases []refusal) {
+		t.Helper()
+		for _, c := range cases {
+			name := subcommand + ": " + c.name
+			code, text := konsul(append(strings.Fields(subcommand), c.file)...)
+			assert.Equal(t, wantCode, code, "%s: %s", name, text)
+			assert.Contains(t, text, c.says, name)
+			if strings.HasPrefix(subcommand, "save") { // a restore prints its warnings first
+				assert.Equal(t, 1, strings.Count(text, "\n"), "%s: %s", name, text)
+			}
+			require.Equal(t, before, found(t), name)
 		}
-		code, text := konsul(args...)
-		require.Contains(t, []int{1, 2, 3}, code, "%q: %s", args, text)
-		require.Equal(t, before, found(t), "after %q", args)
 	}
+	refuses("save", exitFailed, []refusal{
+		{"a directory", "sub", irregular},
+		{"a directory with a slash", "sub/", "is not the name of a file"},
+		{"a new directory", "new-one/", "is not the name of a file"},
+		{"the root", "/", "is not the name of a file"},
+		{"the current directory", ".", "is a directory"},
+		{"the parent directory", "..", "contains a .. element"},
+		{"the parent of a directory", "sub/..", "contains a .. element"},
+		{"a link to a file", "link", irregular},
+		{"a link without a target", "dangling", irregular},
+		{"a pipe", "pipe", irregular},
+		{"a device", "/dev/null", irregular},
+		{"a newline", "a\nb", "contains a control character"},
+		{"a zero byte", "a\x00b", "contains a control character"},
+		{"a name below a file", "precious/x", "not a directory"},
+		{"a long name", strings.Repeat("a", 300), "file name too long"},
+		{"a temporary name", ".konsul-0011223344556677.tmp", "is the name of an unfinished backup"},
+	})
+	refuses("save --on-node", exitUsage, []refusal{
+		{"the parent directory", "../precious", "contains a .. element"},
+		{"a link that leads outside", "link", irregular},
+		{"a pipe", "pipe", irregular},
+		{"an absolute path", "/etc/x", "lies elsewhere"},
+		{"a newline", "a\nb", "contains a control character"},
+	})
+	refuses("restore --yes --on-node", exitUsage, []refusal{
+		{"the parent directory", "../precious", "contains a .. element"},
+		{"a link that leads outside", "link", "path escapes"},
+		{"a pipe", "pipe", "is not a file"},
+		{"an absolute path", "/etc/passwd", "lies elsewhere"},
+		{"an empty name", "", "is empty"},
+	})
+	refuses("restore --yes --on-node", exitNotFound, []refusal{
+		{"a missing file", "nothing", "no such backup"},
+	})
+	refuses("restore --yes", exitFailed, []refusal{
+		{"a directory without backups", "sub", "the source has none"},
+		{"another kind of file", "precious", noBackup},
+		{"a link without a target", "dangling", "no such file"},
+		{"an empty device", "/dev/null", noBackup},
+		{"an endless device", "/dev/zero", noBackup},
+		{"an empty name", "", "no such file"},
+		{"a zero byte", "a\x00b", "invalid argument"},
+	})
+	refuses("restore --yes good.snap", exitFailed, []refusal{
+		{"a second full backup", "good.snap", "these backups do not fit together"},
+	})
+	refuses("restore --yes --data-dir other", exitFailed, []refusal{
+		{"another kind of file", "precious", noBackup},
+	})
+	refuses("inspect", exitFailed, []refusal{
+		{"a directory", "sub", "is a directory"},
+		{"another kind of file", "precious", noBackup},
+		{"an endless device", "/dev/zero", noBackup},
+		{"an empty name", "", "no such file"},
+	})
+
 	_, value, _ := command(t, nil, "kv", "get", "a", "--http-addr", n.url)
 	require.Contains(t, value, "newer")
 	works("restore", "--yes", "good.snap")

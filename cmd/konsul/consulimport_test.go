@@ -177,21 +177,27 @@ func TestASnapshotOfConsulIsRecognized(t *testing.T) {
 	for _, c := range []struct {
 		content  []byte
 		isConsul bool
+		says     string // of an import
 	}{
-		{compressedArchive(t, 10, "meta.json", "state.bin", "SHA256SUMS"), true},
-		{compressedArchive(t, 30_000, "meta.json", "state.bin", "SHA256SUMS"), true},
-		{compressedArchive(t, 10, "other"), false},
+		{compressedArchive(t, 10, "meta.json", "state.bin", "SHA256SUMS"), true, "a snapshot of Consul"},
+		{compressedArchive(t, 30_000, "meta.json", "state.bin", "SHA256SUMS"), true, "a snapshot of Consul"},
+		{compressedArchive(t, 10, "other"), false, "unpack it with gunzip"},
 	} {
 		require.NoError(t, os.WriteFile(file, c.content, 0o600))
-		for _, args := range [][]string{
-			{"import", "--http-addr", n.url},
-			{"backup", "inspect"},
-			{"backup", "restore", "--yes", "--http-addr", n.url},
-			{"backup", "restore", "--data-dir", t.TempDir()},
+		for _, attempt := range []struct {
+			args []string
+			code int
+			says string
+		}{
+			{[]string{"import", "--http-addr", n.url}, exitUsage, c.says},
+			{[]string{"backup", "inspect"}, exitFailed, "not a konsul snapshot"},
+			{[]string{"backup", "restore", "--yes", "--http-addr", n.url}, exitFailed, "not a konsul snapshot"},
+			{[]string{"backup", "restore", "--data-dir", t.TempDir()}, exitFailed, "not a konsul snapshot"},
 		} {
-			code, stdout, stderr := command(t, nil, append(args, file)...)
-			require.NotZero(t, code, stderr)
-			require.Equal(t, c.isConsul, strings.Contains(stdout+stderr, advice), "%v: %s", args, stderr)
+			code, stdout, stderr := command(t, nil, append(attempt.args, file)...)
+			require.Equal(t, attempt.code, code, "%v: %s", attempt.args, stderr)
+			require.Contains(t, stderr, attempt.says, attempt.args)
+			require.Equal(t, c.isConsul, strings.Contains(stdout+stderr, advice), "%v: %s", attempt.args, stderr)
 		}
 		for path, method := range map[string]string{"/v1/snapshot": "PUT", "/snapshot": "PUT", "/import": "POST"} {
 			req, err := http.NewRequest(method, n.url+path, bytes.NewReader(c.content))

@@ -16,8 +16,8 @@ func TestARefusedBackupIsLoggedAndCountedInV1(t *testing.T) {
 func TestANewClusterServesAsSoonAsItIsReadyInV1(t *testing.T) {
 	testkit.Long(t)
 	t.Parallel()
-	sendAsSoonAsReady(t, [][3]string{
-		{"PUT", "/v1/session/create", `{}`},
-		{"PUT", "/v1/agent/service/register", `{"Name":"web"}`},
+	sendAsSoonAsReady(t, []firstRequest{
+		{"PUT", "/v1/session/create", `{}`, 200},
+		{"PUT", "/v1/agent/service/register", `{"Name":"web"}`, 200},
 	})
 }

@@ -208,29 +208,26 @@ func TestErrorsOfHTTPSSayWhatToDo(t *testing.T) {
 	plain := start(t, quickElection, "--data-dir="+t.TempDir())
 	defer plain.stop()
 	addr := strings.TrimPrefix(n.url, "https://")
+	plainAddr := strings.TrimPrefix(plain.url, "http://")
+	trusted := "--cacert=" + ca.File
+	const giveAuthority = "--cacert or KONSUL_CACERT"
 	for name, c := range map[string]struct {
-		args []string
-		want string
+		addr  string
+		flags []string
+		code  int
+		want  string
 	}{
-		"http to https": {[]string{"--http-addr=" + addr}, "use the address https://" + addr},
-		"https to http": {
-			[]string{"--http-addr=" + strings.TrimPrefix(plain.url, "http://"), "--cacert=" + ca.File},
-			"use the address " + plain.url,
-		},
-		"no authority":      {[]string{"--http-addr=" + n.url}, "--cacert or KONSUL_CACERT"},
-		"another authority": {[]string{"--http-addr=" + n.url, "--cacert=" + other.File}, "--cacert or KONSUL_CACERT"},
-		"wrong name": {
-			[]string{"--http-addr=" + n.url, "--cacert=" + ca.File, "--tls-server-name=node9"},
-			"--tls-server-name",
-		},
-		"half a pair": {[]string{"--http-addr=" + n.url, "--client-cert=" + ca.File}, "must be used together"},
-		"no such file": {
-			[]string{"--http-addr=" + n.url, "--cacert=/nonexistent.pem"},
-			"--cacert: open /nonexistent.pem",
-		},
+		"http to https":     {addr, nil, exitFailed, "use the address https://" + addr},
+		"https to http":     {plainAddr, []string{trusted}, exitFailed, "use the address " + plain.url},
+		"no authority":      {n.url, nil, exitFailed, giveAuthority},
+		"another authority": {n.url, []string{"--cacert=" + other.File}, exitFailed, giveAuthority},
+		"wrong name":        {n.url, []string{trusted, "--tls-server-name=node9"}, exitFailed, "--tls-server-name"},
+		"half a pair":       {n.url, []string{"--client-cert=" + ca.File}, exitUsage, "must be used together"},
+		"no such file":      {n.url, []string{"--cacert=/none.pem"}, exitUsage, "--cacert: open /none.pem"},
 	} {
-		code, _, stderr := command(t, nil, append([]string{"kv", "put", "a", "x"}, c.args...)...)
-		require.NotEqual(t, 0, code, name)
+		code, _, stderr := command(t, nil,
+			append([]string{"kv", "put", "a", "x", "--http-addr", c.addr}, c.flags...)...)
+		require.Equal(t, c.code, code, name)
 		require.Contains(t, stderr, c.want, name)
 		require.Equal(t, 1, strings.Count(stderr, "\n"), stderr)
 	}

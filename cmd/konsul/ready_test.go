@@ -18,15 +18,21 @@ import (
 func TestANewClusterServesAsSoonAsItIsReady(t *testing.T) {
 	testkit.Long(t)
 	t.Parallel()
-	sendAsSoonAsReady(t, [][3]string{
-		{"POST", "/sessions", `{"ttl":"1m"}`},
-		{"PUT", "/services/web", `{"address":"h","port":1}`},
+	sendAsSoonAsReady(t, []firstRequest{
+		{"POST", "/sessions", `{"ttl":"1m"}`, http.StatusCreated},
+		{"PUT", "/services/web", `{"address":"h","port":1}`, http.StatusOK},
 	})
 }
 
+// firstRequest is a request to a new cluster, with the status of its success.
+type firstRequest struct {
+	method, target, body string
+	status               int
+}
+
 // sendAsSoonAsReady starts new clusters, and sends the requests to each as soon as a node is ready.
-// A request is a method, a target and a body. It must succeed at the first attempt.
-func sendAsSoonAsReady(t *testing.T, requests [][3]string) {
+// Each request must succeed at the first attempt.
+func sendAsSoonAsReady(t *testing.T, requests []firstRequest) {
 	t.Helper()
 	for name, c := range map[string]struct {
 		nodes int
@@ -68,8 +74,8 @@ func sendAsSoonAsReady(t *testing.T, requests [][3]string) {
 				c.token = strings.TrimSpace(string(secret))
 			}
 			for _, r := range requests {
-				status, body := n.send(r[0], r[1], c.token, r[2])
-				require.Contains(t, []int{http.StatusOK, http.StatusCreated}, status, "%s: %s", r[1], body)
+				status, body := n.send(r.method, r.target, c.token, r.body)
+				require.Equal(t, r.status, status, "%s: %s", r.target, body)
 			}
 		})
 	}

@@ -89,8 +89,8 @@ func TestAnOperatorAdmitsANodeWithItsOwnCertificate(t *testing.T) {
 	n.logs("to admit node n2")
 
 	code, _, stderr := command(t, nil, join...)
-	require.NotZero(t, code)
-	require.Contains(t, stderr, "token")
+	require.Equal(t, exitFailed, code, stderr)
+	require.Contains(t, stderr, "the request has no token")
 	code, stdout, stderr := command(t, nil, append(join, "--token-file", token)...)
 	require.Zero(t, code, stderr)
 	require.Contains(t, stdout, "n2 has joined")

@@ -350,11 +350,19 @@ func TestARotationAsksBeforeItEndsSessions(t *testing.T) {
 	code, secret, errs := command(t, nil,
 		append(strings.Fields("acl token create --id shop-1 --name shop --policy read-only"), admin...)...)
 	require.Zero(t, code, errs)
-	for _, response := range []string{"no", "yes"} {
-		_, out := responding(t, response, append(strings.Fields("acl token rotate shop-1"), admin...)...)
+	for _, c := range []struct {
+		response string
+		code     int // of a command with the old secret
+		says     string
+	}{
+		{"no", 0, ""},
+		{"yes", exitFailed, "the token is unknown"},
+	} {
+		_, out := responding(t, c.response, append(strings.Fields("acl token rotate shop-1"), admin...)...)
 		require.Contains(t, out, "This ends all sessions and locks of the name shop.\nContinue?")
 		code, _, errs = command(t, nil, "acl", "self", "--http-addr", n.url, "--token-file", tempFile(t, secret))
-		require.Equal(t, response == "no", code == 0, errs)
+		require.Equal(t, c.code, code, errs)
+		require.Contains(t, errs, c.says)
 	}
 }
 

@@ -31,8 +31,9 @@ func TestTheAgentFollowsItsTokenFiles(t *testing.T) {
 		s.Tokens.Agent, s.Tokens.Default = replace(s.AgentFile, own), replace(s.DefaultFile, others)
 		h.start()
 
-		for _, logout := range []string{"/acl/self", "/acl/self/", "//acl/self", "/acl/%73elf", "/acl/x/../self"} {
-			assert.NotEqual(t, 200, h.Delete(logout).Status, logout)
+		h.Delete("/acl/self").Want(401, "unauthenticated")
+		for _, logout := range []string{"/acl/self/", "//acl/self", "/acl/%73elf", "/acl/x/../self"} {
+			h.Delete(logout).Want(404, "not_found")
 		}
 		index := h.Put("/kv/k", "v").Want(200).Index()
 		waiting := h.begin("GET", fmt.Sprint("/v1/kv/k?wait=10s&index=", index), "")

@@ -76,7 +76,8 @@ func resolves(h dnswire.Handler, name string) bool {
 	return len(r.response.Answer) > 0
 }
 
-// shows reports whether a GET succeeds and its response contains text.
+// shows reports whether a GET succeeds and its response contains text. Each frontend has its own
+// status for a service that is hidden, missing or expired. Any other status fails the test.
 func (s frontends) shows(target, text string) bool {
 	s.t.Helper()
 	a := s.Get(target, s.header...)
@@ -344,15 +345,26 @@ func TestFrontendsAgreeOnPermissions(t *testing.T) {
 					a := client.Do(w.method, w.target, w.body,
 						append([]string{"X-Konsul-Form", w.name}, client.header...)...)
 					time.Sleep(time.Second) // DNS follows a change in the background
+					isConsul := strings.HasPrefix(w.target, "/v1/")
+					refused := http.StatusForbidden
+					if !withToken && !isConsul { // Consul has no 401
+						refused = http.StatusUnauthorized
+					}
 					switch {
 					case tc.writes:
 						require.Equal(t, 200, a.Status, "%s: %s", w.name, a.Body)
 						client.expect("web", w.after)
 					case tc.reads:
-						require.Contains(t, []int{401, 403}, a.Status, "%s: %s", w.name, a.Body)
+						require.Equal(t, refused, a.Status, "%s: %s", w.name, a.Body)
 						client.expect("web", passing)
-					default: // a hidden instance looks like a missing one
-						require.Contains(t, []int{401, 403, 404}, a.Status, "%s: %s", w.name, a.Body)
+					default:
+						// These requests name only an id. If the caller may write some service, a hidden instance
+						// looks like a missing one.
+						byID := isConsul && w.name != "/v1: register"
+						if byID && strings.Contains(tc.rules, "write") {
+							refused = http.StatusNotFound
+						}
+						require.Equal(t, refused, a.Status, "%s: %s", w.name, a.Body)
 						client.expect("web", absent)
 						require.True(t, owner.shows("/v1/health/service/web?passing", instanceAddress), w.name)
 					}

@@ -230,13 +230,19 @@ func TestConsulTransactions(t *testing.T) {
 	if a.Status != 200 || !strings.Contains(string(a.Body), `"Value":"dw=="`) || l.Published() != before {
 		t.Errorf("a transaction that only reads: %s", a.Body)
 	}
-	for body, want := range map[string]string{
-		"[" + strings.Repeat(`{"KV":{"Verb":"get","Key":"a"}},`, 128) + `{"KV":{"Verb":"get","Key":"a"}}]`: "too many",
-		`{`:                                  "Failed to parse",
-		`[{"KV":{"Verb":"jump","Key":"a"}}]`: "unknown KV verb",
+	const get = `{"KV":{"Verb":"get","Key":"a"}}`
+	for name, c := range map[string]struct {
+		body   string
+		status int
+		says   string
+	}{
+		"129 operations":  {"[" + strings.Repeat(get+",", 128) + get + "]", 413, "too many"},
+		"incomplete JSON": {`{`, 400, "Failed to parse"},
+		"an unknown verb": {`[{"KV":{"Verb":"jump","Key":"a"}}]`, 400, "unknown KV verb"},
 	} {
-		if a := s.Do("PUT", "/v1/txn", body); a.Status < 400 || !strings.Contains(string(a.Body), want) {
-			t.Errorf("%.40s: %d %s", body, a.Status, a.Body)
+		a := s.Do("PUT", "/v1/txn", c.body)
+		if a.Status != c.status || !strings.Contains(string(a.Body), c.says) {
+			t.Errorf("%s: %d %s", name, a.Status, a.Body)
 		}
 	}
 }

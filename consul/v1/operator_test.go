@@ -106,7 +106,7 @@ func TestServersAreRemovedByIDAndByAddress(t *testing.T) {
 		}
 	}
 	a := s.Do("POST", "/v1/operator/raft/transfer-leader?id=c", "")
-	if a.Status < 400 || !strings.Contains(string(a.Body), cluster.ErrTransferFailed.Error()) {
+	if a.Status != 503 || !strings.Contains(string(a.Body), cluster.ErrTransferFailed.Error()) {
 		t.Errorf("%d %s", a.Status, a.Body)
 	}
 }

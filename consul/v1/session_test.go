@@ -60,20 +60,25 @@ func TestSessionsThatAreRefused(t *testing.T) {
 	s, l := startConsul(t)
 	consulSession(t, s, "") // the node has not registered itself yet
 	joinMember(t, l, false)
-	for body, want := range map[string]string{
-		`{"TTL":"9s"}`:                     "Invalid Session TTL",
-		`{"TTL":"25h"}`:                    "Invalid Session TTL",
-		`{"TTL":"soon"}`:                   "Invalid Session TTL",
-		`{"Behavior":"keep"}`:              "Invalid Behavior",
-		`{"Node":"none"}`:                  "Missing node registration",
-		`{"NodeChecks":["none"]}`:          "Check 'none'",
-		`{"ServiceChecks":[{"ID":"web"}]}`: "Check 'web'",
-		`{"LockDelay":"later"}`:            "Invalid LockDelay",
-		`{"LockDelay":-1}`:                 "Invalid LockDelay",
-		`[]`:                               "Request decode failed",
+	for name, c := range map[string]struct {
+		body   string
+		status int
+		says   string
+	}{
+		"a short TTL":             {`{"TTL":"9s"}`, 500, "Invalid Session TTL"},
+		"a long TTL":              {`{"TTL":"25h"}`, 500, "Invalid Session TTL"},
+		"an invalid TTL":          {`{"TTL":"soon"}`, 500, "Invalid Session TTL"},
+		"an unknown behavior":     {`{"Behavior":"keep"}`, 500, "Invalid Behavior"},
+		"a missing node":          {`{"Node":"none"}`, 500, "Missing node registration"},
+		"a missing node check":    {`{"NodeChecks":["none"]}`, 500, "Check 'none'"},
+		"a missing service check": {`{"ServiceChecks":[{"ID":"web"}]}`, 500, "Check 'web'"},
+		"an invalid lock delay":   {`{"LockDelay":"later"}`, 400, "Invalid LockDelay"},
+		"a negative lock delay":   {`{"LockDelay":-1}`, 400, "Invalid LockDelay"},
+		"an array":                {`[]`, 400, "Request decode failed"},
 	} {
-		if a := s.Do("PUT", "/v1/session/create", body); a.Status < 400 || !strings.HasPrefix(string(a.Body), want) {
-			t.Errorf("%s: %d %s, want %s", body, a.Status, a.Body, want)
+		a := s.Do("PUT", "/v1/session/create", c.body)
+		if a.Status != c.status || !strings.HasPrefix(string(a.Body), c.says) {
+			t.Errorf("%s: %d %s, want %d %s", name, a.Status, a.Body, c.status, c.says)
 		}
 	}
 	joinMember(t, l, true)

@@ -209,13 +209,10 @@ func TestNoNameLeavesTheDirectory(t *testing.T) {
 			t.Errorf("restoring %v: %d %s", body, status, code)
 		}
 	}
-	for _, target := range []string{
-		"/backups?path=..", "/backups?dir=/etc", "/backups/../outside", "/snapshot?path=../x",
-	} {
-		if a := s.Get(target); a.Status != 400 && a.Status != 404 {
-			t.Errorf("%s: %d %s", target, a.Status, a.Body)
-		}
-	}
+	s.Get("/backups?path=..").Want(400, "bad_request")
+	s.Get("/backups?dir=/etc").Want(400, "bad_request")
+	s.Get("/backups/../outside").Want(404, "not_found")
+	s.Get("/snapshot?path=../x").Want(400, "bad_request")
 	s.Do(http.MethodPut, "/snapshot?path=../outside/secret.snap", "").Want(400, "bad_request")
 	same("other endpoints")
 	var list struct{ Backups []struct{ Path string } }
@@ -260,6 +257,7 @@ func TestALinkThatComesAndGoes(t *testing.T) {
 	for range 100 {
 		backupRequest(t, s, "/backup", map[string]any{"path": "swap/new.snap"})
 		status, code := backupRequest(t, s, "/restore", map[string]any{"path": "swap/secret.snap"})
+		// The race decides: the name is a link that leads outside (400), or has no such file (404).
 		if status != 400 && status != 404 {
 			t.Fatalf("%d %s", status, code)
 		}

@@ -211,9 +211,7 @@ func TestBackupPathsStayInside(t *testing.T) {
 	} {
 		body := fmt.Sprintf(`{"path":"%s"}`, path)
 		s.Do(http.MethodPost, "/backup", body).Want(400, "bad_request")
-		if a := s.Do(http.MethodPost, "/restore", body); a.Status != 400 && a.Status != 404 {
-			t.Errorf("restoring %s: %d %s", path, a.Status, a.Body)
-		}
+		s.Do(http.MethodPost, "/restore", body).Want(400, "bad_request")
 	}
 	s.Do(http.MethodPost, "/restore", `{"path":"nothing.snap"}`).Want(404, "not_found")
 	s.Do(http.MethodPost, "/restore", `{}`).Want(400, "bad_request")

@@ -354,23 +354,31 @@ func TestIdempotencyOfTheRegistry(t *testing.T) {
 		leaving := session(t, first, "")
 		node := first.Get("/cluster/status").Want(200).String("node_id")
 		first.PutJSON("/checks/old", `{"ttl":"1h"}`).Want(200)
-		for i, c := range []struct{ method, target, body string }{
-			{"PUT", "/services/near", `{"address":"h","port":1,"checks":[{"tcp":"localhost:1"}]}`},
-			{"PUT", "/services/web", apitest.WebBody}, {"PUT", "/services/beating/heartbeat", ""},
-			{"DELETE", "/services/leaving", ""},
-			{"PUT", "/services/beating/checks/ttl", `{"status":"passing"}`}, {"DELETE", "/checks/old?node=" + node, ""},
-			{"POST", "/sessions", `{"ttl":"1h"}`}, {"PUT", "/sessions/" + holder + "/renew", ""},
-			{"DELETE", "/sessions/" + leaving, ""},
-			{"PUT", "/kv/lock?acquire=" + holder, "x"}, {"PUT", "/kv/lock?release=" + holder, ""},
-			{"PUT", "/kv/short?ttl=1h", "x"},
-			{"PUT", "/services/none/heartbeat", ""}, {"DELETE", "/services/none", ""},
-			{"PUT", "/kv/lock?release=" + holder, "not again"},
+		for i, c := range []struct {
+			method, target, body string
+			status               int
+		}{
+			{"PUT", "/services/near", `{"address":"h","port":1,"checks":[{"tcp":"localhost:1"}]}`, 200},
+			{"PUT", "/services/web", apitest.WebBody, 200},
+			{"PUT", "/services/beating/heartbeat", "", 200},
+			{"DELETE", "/services/leaving", "", 200},
+			{"PUT", "/services/beating/checks/ttl", `{"status":"passing"}`, 200},
+			{"DELETE", "/checks/old?node=" + node, "", 200},
+			{"POST", "/sessions", `{"ttl":"1h"}`, 201},
+			{"PUT", "/sessions/" + holder + "/renew", "", 200},
+			{"DELETE", "/sessions/" + leaving, "", 200},
+			{"PUT", "/kv/lock?acquire=" + holder, "x", 200},
+			{"PUT", "/kv/lock?release=" + holder, "", 200},
+			{"PUT", "/kv/short?ttl=1h", "x", 200},
+			{"PUT", "/services/none/heartbeat", "", 404},
+			{"DELETE", "/services/none", "", 404},
+			{"PUT", "/kv/lock?release=" + holder, "not again", 409},
 		} {
 			var bodies []string
 			for _, s := range servers {
 				a := s.Do(c.method, c.target, c.body, "Idempotency-Key", fmt.Sprintf("key-%d", i))
 				bodies = append(bodies, fmt.Sprint(a.Status, string(a.Body)))
-				if a.Status >= 500 {
+				if a.Status != c.status {
 					t.Fatalf("%s %s: %d %s", c.method, c.target, a.Status, a.Body)
 				}
 			}

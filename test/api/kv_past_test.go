@@ -72,7 +72,11 @@ func readPast(t *testing.T, s *apitest.Server, points []string) map[string]strin
 			"/checks?at=", "/sessions?at=",
 		} {
 			a := s.Get(target + point)
-			assert.Contains(t, []int{200, 404}, a.Status, "%s: %s", target, a.Body)
+			// A single key or service is missing at some points. A list always exists.
+			isSingle := strings.HasPrefix(target, "/kv/") || strings.HasPrefix(target, "/services/")
+			if !isSingle || a.Status != 404 {
+				assert.Equal(t, 200, a.Status, "%s: %s", target, a.Body)
+			}
 			responses[target+point] = string(a.Body)
 			if !strings.HasPrefix(target, "/kv") || strings.HasSuffix(point, "Z") {
 				responses[target+point] = remaining.ReplaceAllString(string(a.Body), "")

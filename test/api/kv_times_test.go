@@ -71,9 +71,16 @@ func TestEveryReadTakesATime(t *testing.T) {
 	s.Put("/kv/k", "new").Want(200)
 	s.PutJSON("/services/web", `{"address":"10.0.0.1","port":80}`).Want(200)
 
-	for _, target := range []string{
-		"/kv/k?at=", "/changes?key=k&at=", "/kv?values&consistency=stale&at=", "/export?at=",
-		"/services?at=", "/services/web?at=", "/checks?at=", "/sessions?at=", "/watch?key=k&wait=0s&from=",
+	for target, statusAtOldest := range map[string]int{
+		"/kv/k?at=":                        404,
+		"/changes?key=k&at=":               200,
+		"/kv?values&consistency=stale&at=": 200,
+		"/export?at=":                      200,
+		"/services?at=":                    200,
+		"/services/web?at=":                404,
+		"/checks?at=":                      200,
+		"/sessions?at=":                    200,
+		"/watch?key=k&wait=0s&from=":       200,
 	} {
 		byTime := s.Get(target + at)
 		require.Equal(t, index, byTime.Index(), target)
@@ -83,7 +90,7 @@ func TestEveryReadTakesATime(t *testing.T) {
 		}
 		tooOld := s.Get(target+"24h").Want(410, "compacted")
 		require.Contains(t, tooOld.String("error"), "begins at "+tooOld.String("oldest_time"))
-		require.NotEqual(t, 410, s.Get(target+tooOld.String("oldest_time")).Status, target)
+		s.Get(target + tooOld.String("oldest_time")).Want(statusAtOldest)
 	}
 	require.Equal(t, index, s.Post("/batch/get?at="+at, `{"keys":["k"]}`).Want(200).Uint("index"))
 	require.Equal(t, index, s.Get("/kv/k?at=2100-03-01T10:01:30+01:00").Want(200).Index())

@@ -171,7 +171,7 @@ func TestAScanEndsWhenItsClientHasLeft(t *testing.T) {
 	for _, key := range []string{"a", "b", "c"} { // a list scans 64 KiB before it visits
 		s.Put("/kv/"+key, strings.Repeat("v", 64<<10)).Want(200)
 	}
-	require.NotEqual(t, 200, s.Get("/test/it").Status)
+	require.Equal(t, 503, s.Get("/test/it").Status)
 	require.Equal(t, 1, <-visited)
 }
 

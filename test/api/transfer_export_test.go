@@ -188,7 +188,7 @@ func TestExportEndsWithItsClientWhenItFindsNothing(t *testing.T) {
 	}
 	response := httptest.NewRecorder()
 	s.ServeHTTP(response, httptest.NewRequestWithContext(ctx, http.MethodGet, "/export", nil))
-	if visited == 0 || visited > 500 || response.Code == 200 {
+	if visited == 0 || visited > 500 || response.Code != 499 {
 		t.Errorf("status %d, %d keys were read after the client had gone", response.Code, visited)
 	}
 }

@@ -91,8 +91,8 @@ func tryStart(t *testing.T, command, dir string) (output string, serves bool) {
 		serves = strings.Contains(output, "serving: api=")
 		return ended || serves
 	})
-	if (!serves && node.ExitCode() == 0) || strings.Contains(output, "panic") {
-		t.Errorf("%s: the node has not ended with an error:\n%s", command, output)
+	if (!serves && node.ExitCode() != 1) || strings.Contains(output, "panic") {
+		t.Errorf("%s: the node has not ended with an error and status 1:\n%s", command, output)
 	}
 	return output, serves
 }

@@ -102,8 +102,7 @@ func (c *clients) waitForVoters(nodes ...int) {
 	}
 	refused, err := c.nodes[nodes[0]].As("").Get(testkit.Context(c.t), "/kv/lock")
 	require.NoError(c.t, err)
-	require.Contains(c.t, []int{http.StatusUnauthorized, http.StatusForbidden}, refused.Status,
-		"a request without a token")
+	require.Equal(c.t, http.StatusUnauthorized, refused.Status, "a request without a token")
 
 	counts := func() (writes, locks int) {
 		c.mu.Lock()

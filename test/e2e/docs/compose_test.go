@@ -82,7 +82,7 @@ func TestDrill(t *testing.T) {
 	out, exitStatus, err := p.run("docker compose run --rm -e KONSUL_ENCRYPTION_KEY_FILE= konsul1 backup restore " +
 		"s3://backups/konsul --data-dir /data")
 	require.NoError(t, err)
-	require.NotZero(t, exitStatus, "a restore without the key")
+	require.Equal(t, 1, exitStatus, "a restore without the key")
 	require.Contains(t, out, "--key-file")
 	p.mustRun(p.block("restore s3://"))
 	c.waitForVoters(1, 2, 3)

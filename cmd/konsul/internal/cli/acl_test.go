@@ -264,7 +264,11 @@ func TestTheLastManagerIsNotDeletedByMistake(t *testing.T) {
 			t.Setenv("KONSUL_HTTP_ADDR", n.URL)
 			o := run(t, c.stdin, strings.Fields("acl "+c.args)...)
 			changed := slices.ContainsFunc(n.asked, func(line string) bool { return !strings.HasPrefix(line, "GET") })
-			if changed == c.refused || (o.code == 0) == c.refused {
+			wantCode := 0
+			if c.refused {
+				wantCode = 2
+			}
+			if changed == c.refused || o.code != wantCode {
 				t.Errorf("%+v, %v", o, n.asked)
 			}
 			for _, says := range []string{"no token may manage", "konsul acl bootstrap --reset", "--yes"} {
@@ -316,15 +320,19 @@ func TestSecretsGoIntoFiles(t *testing.T) {
 		}
 	}
 	asked := len(n.asked)
-	for out, says := range map[string]string{
-		link:                            "not a regular file",
-		dir:                             "not a regular file",
-		filepath.Join(dir, "none", "x"): "no such file",
-		"":                              "--out is empty",
+	for name, c := range map[string]struct {
+		out  string
+		code int
+		says string
+	}{
+		"a link":              {link, 1, "not a regular file"},
+		"a directory":         {dir, 1, "not a regular file"},
+		"a missing directory": {filepath.Join(dir, "none", "x"), 1, "no such file"},
+		"an empty name":       {"", 2, "--out is empty"},
 	} {
-		o := run(t, "", "acl", "token", "rotate", "web-1", "--yes", "--out", out)
-		if o.code == 0 || !strings.Contains(o.stderr, says) {
-			t.Errorf("--out %q: %+v", out, o)
+		o := run(t, "", "acl", "token", "rotate", "web-1", "--yes", "--out", c.out)
+		if o.code != c.code || !strings.Contains(o.stderr, c.says) {
+			t.Errorf("%s: %+v", name, o)
 		}
 	}
 	if len(n.asked) != asked {
