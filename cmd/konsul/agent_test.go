@@ -135,7 +135,7 @@ func TestTheLogHasTheLastLineOfALibraryThatExits(t *testing.T) {
 	child := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$")
 	child.Env = append(os.Environ(), inChild+"=1", "GOMAXPROCS=1")
 	out, err := child.CombinedOutput()
-	require.Error(t, err)
+	require.EqualError(t, err, "exit status 1")
 	require.Contains(t, string(out), "assertion 7 failed")
 }
 

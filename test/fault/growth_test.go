@@ -147,7 +147,7 @@ func compactWithoutSnapshot(t *testing.T, into func(*testing.T, *harness.Node) p
 	deleteKeys(t, n, "app/001")
 	out, err := exec.Command(n.Binary(), "cluster", "compact", "--drop-history", "--yes",
 		"--http-addr", n.Addr).CombinedOutput()
-	require.Error(t, err)
+	require.EqualError(t, err, "exit status 1")
 	require.Contains(t, string(out), "the old values are still on its disk")
 	must(t, post(t, n, "/admin/compact")) // the unfinished drop does not prevent it
 	awaitWrites(t, n)

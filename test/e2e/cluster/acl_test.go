@@ -331,7 +331,7 @@ func TestTheFirstToken(t *testing.T) {
 		out, err := exec.Command(n.Binary(), "acl", "bootstrap", "--reset", "--data-dir", n.DataDir).CombinedOutput()
 		return string(out), err
 	}
-	if out, err := reset(); err == nil || !strings.Contains(out, "running") {
+	if out, err := reset(); fmt.Sprint(err) != "exit status 1" || !strings.Contains(out, "running") {
 		t.Errorf("a running node was reset: %v, %s", err, out)
 	}
 	n.Stop()
