@@ -33,7 +33,7 @@ type nodeState interface {
 
 // ownInfo returns this node's description of itself for other nodes.
 func (p *poller) ownInfo() nodeInfo {
-	space := p.store.DiskSpace()
+	space := p.store.Disk().Space()
 	i := nodeInfo{
 		ID:            p.cfg.NodeID,
 		Address:       p.cfg.RaftAddr,
@@ -50,7 +50,7 @@ func (p *poller) ownInfo() nodeInfo {
 		DiskWanted:    space.Wanted,
 		Stale:         !p.store.KeptUpWithin(p.time.behindAfter),
 		Stalled:       p.store.Stalled() != nil,
-		DiskFull:      p.store.CheckFreeSpace() != nil,
+		DiskFull:      p.store.Disk().CheckFreeSpace() != nil,
 		Clock:         p.cfg.Clock().UnixMilli(), //nolint:forbidigo // a date
 	}
 	history := p.store.DB().History().CachedReport()

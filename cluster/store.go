@@ -10,6 +10,7 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/raftstore"
+	"github.com/neogan74/konsul/raftstore/disk"
 )
 
 // The parts of *raftstore.Store that this package uses.
@@ -39,10 +40,7 @@ type (
 		Diverged() error
 		// Stalled returns an error if this node stores no entries, because its disk hangs or fails.
 		Stalled() error
-		// CheckFreeSpace returns an error if this node's disk is too full for new data.
-		CheckFreeSpace() error
-		// DiskSpace describes the free space of that disk.
-		DiskSpace() raftstore.DiskSpace
+		Disk() *disk.Monitor
 	}
 	// raftView is this node's view of the cluster.
 	raftView interface {

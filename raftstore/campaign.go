@@ -34,7 +34,7 @@ func (c *candidacy) mayCampaign(asked bool) bool {
 	if !c.isUp() { // see refuseCopy
 		return false
 	}
-	if c.duplicateID.Load() || c.Removed() || c.Diverged() != nil || c.disk.belowReserve() {
+	if c.duplicateID.Load() || c.Removed() || c.Diverged() != nil || c.disk.BelowReserve() {
 		return false
 	}
 	if c.appendFailed() {
@@ -44,7 +44,7 @@ func (c *candidacy) mayCampaign(asked bool) bool {
 	if c.justSteppedDown() || (!asked && c.awaitsSlowElection()) {
 		return false
 	}
-	if asked || !c.disk.belowMinimum() {
+	if asked || !c.disk.BelowMinimum() {
 		return true
 	}
 	since, abstains := c.abstains.Since()

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/raftstore/datadir"
+	"github.com/neogan74/konsul/raftstore/disk"
 	"github.com/neogan74/konsul/raftstore/internal/raftlog"
 )
 
@@ -18,9 +19,9 @@ func TestWhoMayCampaign(t *testing.T) {
 		"none":            {func(*candidacy) {}, true, true, true},
 		"a failed append": {func(l *candidacy) { l.logs.FailedAt.Set(time.Now()) }, false, false, true},
 		"no space for new data": {
-			func(l *candidacy) { l.disk.setLevel(spaceForDeletions, true) }, false, true, true,
+			func(l *candidacy) { l.setLevel(disk.SpaceForDeletions, true) }, false, true, true,
 		},
-		"no space for any command":     {func(l *candidacy) { l.disk.setLevel(noSpace, true) }, false, false, false},
+		"no space for any command":     {func(l *candidacy) { l.setLevel(disk.NoSpace, true) }, false, false, false},
 		"another process as this node": {func(l *candidacy) { l.SetDuplicateID(true) }, false, false, false},
 		"removed":                      {func(l *candidacy) { _ = l.id.SetRemoved(true) }, false, false, false},
 		"not open yet":                 {func(l *candidacy) { l.up = make(chan struct{}) }, false, false, false},
@@ -28,7 +29,7 @@ func TestWhoMayCampaign(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			up := make(chan struct{})
 			close(up)
-			l := &candidacy{node: &node{id: new(datadir.Identity), disk: &diskWatch{}, logs: &raftlog.Log{}, up: up}}
+			l := &candidacy{node: &node{id: new(datadir.Identity), disk: &disk.Monitor{}, logs: &raftlog.Log{}, up: up}}
 			l.cfg.StallTimeout = time.Hour
 			c.trouble(l)
 			now, asked := l.mayCampaign(false), l.mayCampaign(true)

@@ -51,8 +51,8 @@ var tickEntry = command.MustEncode(command.Type_TYPE_TICK, &command.Tick{})
 // most one entry, and a burst of writes must not delay expiry.
 func (q *proposalQueue) proposeTick(term uint64, due int64) (more bool, err error) {
 	defer func() { q.metrics.ticked(err) }()
-	if q.disk.belowReserve() {
-		return false, q.disk.err()
+	if err := q.disk.Refusal(); err != nil {
+		return false, err
 	}
 	if q.isPaused() {
 		return false, fmt.Errorf("%w: leadership is being handed over", ErrNotReady)

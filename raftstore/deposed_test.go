@@ -158,7 +158,7 @@ func TestADeposedLeaderDoesNotVouchForItsLog(t *testing.T) {
 		}()
 		time.Sleep(300 * time.Millisecond)
 		// n1 cannot truncate its log for the moment, and gets a message of the new leader.
-		n1.SetDiskLow(true)
+		n1.SetDiskFull(true)
 		wall(false, n1, n2)
 		wall(false, n1, n3)
 		select {

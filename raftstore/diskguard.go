@@ -1,13 +1,9 @@
 package raftstore
 
 import (
-	"cmp"
 	"context"
 	"encoding/binary"
-	"errors"
 	"fmt"
-	"maps"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -16,6 +12,7 @@ import (
 
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/clock/mono"
+	"github.com/neogan74/konsul/raftstore/disk"
 	"github.com/neogan74/konsul/raftstore/internal/status"
 )
 
@@ -24,8 +21,6 @@ const (
 	askEvery = time.Second
 	// handOverEvery is how often a leader whose disk is full or slow offers its leadership.
 	handOverEvery = 10 * time.Second
-	// muchFaster is the factor by which other disks must be faster than a slow leader's.
-	muchFaster = 5
 	// resignFor is how long a node that resigned because of a slow disk is not chosen as a
 	// successor. It bounds the transfers if the leader's own load makes each disk slow.
 	resignFor = 10 * time.Minute
@@ -54,15 +49,8 @@ func (g *diskGuard) admit(data []byte) error {
 	if over := g.db.HotKeys(); over != nil && command.Overwrites(data, over) {
 		return errHotKey
 	}
-	if err := g.disk.admitDuringCompaction(data); err != nil {
+	if err := g.disk.Admit(data); err != nil {
 		return err
-	}
-	low := g.disk.belowMinimum()
-	if g.disk.belowReserve() || (low && command.Grows(data)) {
-		return g.disk.err()
-	}
-	if low {
-		return nil // the command does not grow the state
 	}
 	// Only the leader refuses on behalf of the others; see watch.
 	guardsMajority := g.majorityFull.Load() && g.raft.State() == raft.Leader
@@ -77,46 +65,17 @@ func (g *diskGuard) admit(data []byte) error {
 // disks fill together, and without a ready node no client behind a load balancer could delete.
 func (g *diskGuard) ready() error {
 	if g.majorityFull.Load() {
-		return g.disk.refusal()
+		return g.disk.Refusal()
 	}
-	return g.CheckFreeSpace()
+	return g.disk.CheckFreeSpace()
 }
 
-// spaceLevel says which commands a member's disk has space for. The numbers are part of the
-// protocol.
-type spaceLevel byte
-
-const (
-	spaceForAll spaceLevel = iota
-	spaceForDeletions
-	noSpace
-	spaceUnknown // it does not respond
-)
-
-// String implements fmt.Stringer, for the log.
-func (r spaceLevel) String() string {
-	return [...]string{"for all", "for deletions", "none", "unknown"}[r]
-}
-
-// diskReport is a voter's response about its disk. The fields are sent in order, big endian.
-type diskReport struct {
-	Space spaceLevel
-	// Latency is the longest of the newest appends, and LastIndex the last entry that they stored.
-	Latency   time.Duration
-	LastIndex uint64
-	// Resigned is set for resignFor after the voter gave up its leadership because of a slow disk.
-	Resigned bool
-}
-
-// diskReports has the report of each voter.
-type diskReports map[raft.ServerID]diskReport
-
-func (g *diskGuard) report() diskReport {
+func (g *diskGuard) report() disk.Report {
 	since, resigned := g.resigned.Since()
-	return diskReport{
-		Space:     g.disk.state().level,
+	return disk.Report{
+		Space:     g.disk.Level(),
 		LastIndex: g.raft.LastIndex(),
-		Latency:   g.latency.longest(),
+		Latency:   g.latency.Longest(),
 		Resigned:  resigned && since < resignFor,
 	}
 }
@@ -139,12 +98,12 @@ func (g *diskGuard) watch() {
 	var offered time.Time
 	g.every(askEvery, func() {
 		if !g.isLeading() {
-			g.majorityFull.Store(g.disk.belowMinimum() && majorityFull(g.askVoters(g.stopping)))
+			g.majorityFull.Store(g.disk.BelowMinimum() && g.askVoters(g.stopping).MajorityFull())
 			return
 		}
 		commit := g.raft.CommitIndex()
 		voters := g.askVoters(g.stopping)
-		full := majorityFull(voters)
+		full := voters.MajorityFull()
 		wasFull := g.majorityFull.Swap(full)
 		if wasFull && !full {
 			g.log.Info("a majority has disk space again")
@@ -161,17 +120,17 @@ func (g *diskGuard) watch() {
 
 // offerLeadership transfers leadership to a voter with more free space or, if there is none and
 // this node's disk is slow, to a much faster one. It reports whether it tried.
-func (g *diskGuard) offerLeadership(voters diskReports, commit uint64) bool {
+func (g *diskGuard) offerLeadership(voters disk.Reports, commit uint64) bool {
 	// Members with equal disks compact at about the same time. Another leader would notice that too
 	// late, and use up the writes that they keep for renewals.
-	if errors.Is(g.disk.state().fault, errCompacting) {
+	if g.disk.Compacting() {
 		return false
 	}
 	self := raft.ServerID(g.id.NodeID())
-	to, cause := mostSpace(voters, self), "full"
-	took, slow := g.latency.slow()
+	to, cause := voters.MostSpace(self), "full"
+	took, slow := g.latency.Slow()
 	if to == self && slow {
-		to, cause = fasterVoter(voters, self, took, commit), "slow"
+		to, cause = voters.FasterVoter(self, took, commit), "slow"
 	}
 	if to == self {
 		return false
@@ -185,64 +144,14 @@ func (g *diskGuard) offerLeadership(voters diskReports, commit uint64) bool {
 	return true
 }
 
-// majorityFull reports whether fewer than a majority of voters have space for new data, and not
-// only because they do not respond.
-func majorityFull(voters diskReports) bool {
-	count := map[spaceLevel]int{}
-	for _, have := range voters {
-		count[have.Space]++
-	}
-	return count[spaceForDeletions]+count[noSpace] > 0 && count[spaceForAll] <= len(voters)/2
-}
-
-// fastestFirst returns the voters in the order of their latency.
-func (r diskReports) fastestFirst() []raft.ServerID {
-	return slices.SortedFunc(maps.Keys(r), func(a, b raft.ServerID) int {
-		return cmp.Compare(r[a].Latency, r[b].Latency)
-	})
-}
-
-// mostSpace returns the fastest voter with the most free space: self, unless another one has more.
-func mostSpace(voters diskReports, self raft.ServerID) raft.ServerID {
-	best := self
-	for _, id := range voters.fastestFirst() {
-		if voters[id].Space < voters[best].Space {
-			best = id
-		}
-	}
-	return best
-}
-
-// fasterVoter returns the voter that replaces self, a leader whose appends have the latency took;
-// self if there is none. The fast voters must be a majority: otherwise the election and every write
-// still wait for a slow disk. A voter without the entry at commit has an outdated latency and does
-// not count. A voter with less free space would transfer the leadership back.
-func fasterVoter(voters diskReports, self raft.ServerID, took time.Duration, commit uint64) raft.ServerID {
-	fast := slices.DeleteFunc(voters.fastestFirst(), func(id raft.ServerID) bool {
-		v := voters[id]
-		keepsUp := v.Space < noSpace && v.LastIndex >= commit
-		isFast := v.Latency < min(took/muchFaster, slowAppend)
-		return id == self || !keepsUp || !isFast
-	})
-	if len(fast) <= len(voters)/2 {
-		return self
-	}
-	for _, id := range fast {
-		if v := voters[id]; !v.Resigned && v.Space <= voters[self].Space {
-			return id
-		}
-	}
-	return self
-}
-
 // askVoters returns the report of each voter.
-func (g *diskGuard) askVoters(ctx context.Context) diskReports {
+func (g *diskGuard) askVoters(ctx context.Context) disk.Reports {
 	ctx, cancel := context.WithTimeout(ctx, max(askEvery, g.MinTimeout()))
 	defer cancel()
 	var (
 		mu     sync.Mutex
 		wg     sync.WaitGroup
-		voters = diskReports{}
+		voters = disk.Reports{}
 	)
 	for _, srv := range g.servers() {
 		if srv.Suffrage != raft.Voter {
@@ -262,15 +171,15 @@ func (g *diskGuard) askVoters(ctx context.Context) diskReports {
 	return voters
 }
 
-func (g *diskGuard) reportOf(ctx context.Context, srv raft.Server) diskReport {
-	var r diskReport
+func (g *diskGuard) reportOf(ctx context.Context, srv raft.Server) disk.Report {
+	var r disk.Report
 	b, err := g.client.Call(ctx, string(srv.ID), string(srv.Address), methodDisk, nil)
 	if err == nil {
 		_, err = binary.Decode(b, binary.BigEndian, &r)
 	}
 	if err != nil {
-		return diskReport{Space: spaceUnknown}
+		return disk.Report{Space: disk.SpaceUnknown}
 	}
-	r.Space = min(r.Space, noSpace)
+	r.Space = min(r.Space, disk.NoSpace)
 	return r
 }

@@ -55,7 +55,7 @@ func (s *Store) mismatch() error {
 // Degraded returns an error while this node repairs its files, cannot write snapshots, has a slow
 // disk, or differs from another member without a majority for either.
 func (s *Store) Degraded() error {
-	return cmp.Or(s.mismatch(), s.repair.Degraded(), s.snapshotGate.Degraded(), s.latency.err())
+	return cmp.Or(s.mismatch(), s.repair.Degraded(), s.snapshotGate.Degraded(), s.latency.Err())
 }
 
 // newDivergenceChecks connects both checks with a node whose files are open.
@@ -135,4 +135,11 @@ func (s *Store) handleCompare(ctx context.Context, from string, body []byte) ([]
 		return nil, fmt.Errorf("decoding the digest of node %s: %w", from, err)
 	}
 	return json.Marshal(s.comparison.Receive(from, report))
+}
+
+// needsReplacedTablesFreed reports whether a scan of the state should not begin, because it would
+// keep the tables that a compaction replaces. A compaction that has just brought the disk above the
+// minimum still depends on their space.
+func (n *node) needsReplacedTablesFreed() bool {
+	return n.disk.BelowMinimum() || (n.db.Maintaining() && !n.disk.IsAmple(0))
 }

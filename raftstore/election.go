@@ -22,7 +22,7 @@ const (
 // voteTime estimates how long the syncs of an election take on disks like this node's. The last
 // sync counts only up to a limit, because it may have waited for a fault that is over.
 func (n *node) voteTime() time.Duration {
-	return syncsPerElection * max(n.latency.shortest(), min(n.logs.LastSync(), n.cfg.Election))
+	return syncsPerElection * max(n.latency.Shortest(), min(n.logs.LastSync(), n.cfg.Election))
 }
 
 // electionTimeout is the time for the first attempt of an election.

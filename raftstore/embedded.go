@@ -80,7 +80,7 @@ func (s *Store) leadAlone() error {
 	if err := s.catchUp(ctx, nil); err != nil {
 		return err
 	}
-	if s.disk.belowMinimum() {
+	if s.disk.BelowMinimum() {
 		return nil // reads and deletions need nothing more, and a later start does the rest
 	}
 	if err := s.recordClusterID(ctx); err != nil {
@@ -133,7 +133,7 @@ func (s *Store) CloseEmbedded() error {
 		_, _ = s.Apply(context.Background(), Own("expiry", &command.Tick{}))
 	}
 	longLog := filesys.Usage(s.logs.Dir) >= max(compactLogBytes, s.storedBytes()/2)
-	if longLog || s.disk.belowMinimum() {
+	if longLog || s.disk.BelowMinimum() {
 		ctx, cancel := context.WithTimeout(context.Background(), compactTimeout)
 		defer cancel()
 		if _, err := s.Compact(ctx); err != nil {

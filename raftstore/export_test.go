@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/raftstore/disk"
 )
 
 // SetLargeState sets the size from which a state is large.
@@ -115,20 +116,17 @@ func (s *Store) AgeCheckpoint() {
 }
 
 // SetDiskFull says that the disk has no space, not even for deletions.
-func (s *Store) SetDiskFull(full bool) { s.SetDiskLow(full) }
-
-// SetDiskLow is SetDiskFull.
-func (s *Store) SetDiskLow(low bool) { s.disk.setLevel(noSpace, low) }
+func (s *Store) SetDiskFull(full bool) { s.setLevel(disk.NoSpace, full) }
 
 // SetDiskShort says that the disk has space for deletions only.
-func (s *Store) SetDiskShort(short bool) { s.disk.setLevel(spaceForDeletions, short) }
+func (s *Store) SetDiskShort(short bool) { s.setLevel(disk.SpaceForDeletions, short) }
 
 // setLevel gives the disk a level if on is true, and otherwise space for all commands.
-func (d *diskWatch) setLevel(level spaceLevel, on bool) {
+func (n *node) setLevel(level disk.Level, on bool) {
 	if !on {
-		level = spaceForAll
+		level = disk.SpaceForAll
 	}
-	d.measured.Store(&diskState{level: level, free: d.state().free})
+	n.disk.Assume(level, nil)
 }
 
 // TermOf is the term of an entry in this node's log, 0 = not there.
@@ -177,9 +175,7 @@ func (s *Store) CutLog(ctx context.Context) error {
 }
 
 // SetCompacting says that the node refuses new data until a compaction has ended.
-func (s *Store) SetCompacting() {
-	s.disk.measured.Store(&diskState{level: spaceForDeletions, fault: errCompacting})
-}
+func (s *Store) SetCompacting() { s.disk.Assume(disk.SpaceForDeletions, disk.ErrCompacting) }
 
 // CampaignLate makes this node wait much longer for its leader.
 func (s *Store) CampaignLate() { s.timer.setSlowJoiner(true) }

@@ -41,7 +41,7 @@ func (s *Store) fillHistory() {
 	if s.Readable() != nil {
 		return
 	}
-	lacksSpace := s.disk.spare() < fetchSpace
+	lacksSpace := s.disk.Spare() < fetchSpace
 	leader, _, _ := s.Leader()
 	var members []changelog.Fetch
 	for _, member := range s.servers() {
@@ -174,7 +174,7 @@ func (s *Store) purgeDue() uint64 {
 	}
 	heldByView := s.fsm.SnapshotIndex() >= dropped && s.db.Watermark() < dropped
 	_, _, hasLeader := s.Leader()
-	if heldByView || !hasLeader || s.disk.belowReserve() || s.Readable() != nil {
+	if heldByView || !hasLeader || s.disk.BelowReserve() || s.Readable() != nil {
 		return 0
 	}
 	return dropped
@@ -194,7 +194,7 @@ func (s *Store) purgeIfDue(ctx context.Context) error {
 		return nil
 	}
 	// Without a snapshot, each attempt would rewrite the tables in vain and add a file to the log.
-	if err := s.snapshotGate.check(); err != nil {
+	if err := s.snapshotGate.Check(); err != nil {
 		return err
 	}
 	_, err := s.purge(ctx, dropped)

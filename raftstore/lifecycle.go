@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/neogan74/konsul/internal/clock/sleep"
+	"github.com/neogan74/konsul/raftstore/disk"
 	"github.com/neogan74/konsul/raftstore/internal/clustertime"
 	"github.com/neogan74/konsul/raftstore/internal/divergence"
 )
@@ -41,7 +42,7 @@ func (s *Store) loops(ticks *clustertime.Ticker) []loop {
 		{"log conflicts", func() { s.every(leadershipPoll, func() { s.logMatch.Resolve(s.IsLeader()) }) }},
 		{"comparison", func() { s.every(divergence.StepInterval, func() { s.comparison.Step(s.closing) }) }},
 		{"restores", func() { s.restorer.Run(s.stopping) }},
-		{"free space", func() { s.every(diskInterval, s.disk.check) }},
+		{"free space", func() { s.every(disk.CheckInterval, s.disk.Check) }},
 		{"space for snapshots", s.watchSnapshotSpace},
 		{"disks of the voters", s.guard.watch},
 		{"compaction on a full disk", s.reclaimSpace},

@@ -5,14 +5,19 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"math"
 	"time"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/neogan74/konsul/internal/disk/filesys"
 	"github.com/neogan74/konsul/internal/disk/ioerr"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/persistence/store"
+	"github.com/neogan74/konsul/raftstore/datadir"
+	"github.com/neogan74/konsul/raftstore/internal/snapstore"
+	"github.com/neogan74/konsul/raftstore/internal/startup"
 )
 
 // TakeSnapshot takes a snapshot now. It returns nil if nothing is new since the last one.
@@ -24,7 +29,7 @@ func (s *Store) TakeSnapshot(ctx context.Context) error {
 	}
 	ctx, cancel := s.withDeadline(ctx)
 	defer cancel()
-	if err := s.CheckFreeSpace(); err != nil {
+	if err := s.disk.CheckFreeSpace(); err != nil {
 		return fmt.Errorf("taking snapshot: %w", err)
 	}
 	return s.snapshot(ctx)
@@ -32,7 +37,7 @@ func (s *Store) TakeSnapshot(ctx context.Context) error {
 
 // snapshot is TakeSnapshot, but works on a full disk if that leaves enough for deletions.
 func (n *node) snapshot(ctx context.Context) error {
-	n.snapshotGate.allowTrial()
+	n.snapshotGate.AllowTrial()
 	select {
 	case err := <-n.snaps.Take(n.raft):
 		if err == nil || errors.Is(err, raft.ErrNothingNewToSnapshot) {
@@ -52,30 +57,48 @@ func (n *node) snapshot(ctx context.Context) error {
 	}
 }
 
-// lowSpaceWarnEvery is how often the log repeats DiskSpace.Warning.
+// ownSnapshots implements disk.Snapshots.
+type ownSnapshots struct{ *node }
+
+func (o ownSnapshots) Compacting() bool { return o.db.Maintaining() }
+
+func (o ownSnapshots) WriteSnapshot(w io.Writer) error {
+	_, _, err := o.fsm.Backup(o.stopping, w, 0, nil)
+	return err
+}
+
+func (o ownSnapshots) FreedBytes() int64 {
+	// The log keeps its trailing entries, and the rest of the segments at both ends.
+	segment := cmp.Or(o.cfg.SegmentSize, startup.DefaultSegmentSize)
+	keptLog := snapstore.TrailingBytes(o.fsm.StateBytes()) + 2*int64(segment)
+	freedLog := max(filesys.Usage(o.logs.Dir)-keptLog, 0)
+	return filesys.Usage(datadir.SnapshotDir(o.cfg.DataDir)) + freedLog
+}
+
+// lowSpaceWarnEvery is how often the log repeats disk.Space.Warning.
 const lowSpaceWarnEvery = 10 * time.Minute
 
 // watchSnapshotSpace compares the free space with the size of the data. If space gets low, it first
 // removes the snapshots before the newest one, and then warns.
 func (s *Store) watchSnapshotSpace() {
-	if !s.disk.isMeasured() {
+	if !s.disk.IsMeasured() {
 		return
 	}
 	var warned time.Time
 	s.every(time.Second, func() {
-		s.disk.data.Store(s.db.Store().DataBytes())
+		s.disk.MeasureData()
 		s.removeOlderSnapshots()
-		warning := s.DiskSpace().Warning()
+		warning := s.disk.Space().Warning()
 		if warning != "" && time.Since(warned) > lowSpaceWarnEvery {
 			warned = time.Now()
-			s.disk.log.Warn(warning, "dir", s.disk.dir)
+			s.log.Named("disk").Warn(warning, "dir", s.cfg.DataDir)
 		}
 	})
 }
 
 // removeOlderSnapshots keeps only the newest snapshot, unless that is damaged or space is ample.
 func (s *Store) removeOlderSnapshots() {
-	if !s.disk.isAmple(s.db.History().CachedReport().Bytes) && s.repair.Degraded() == nil {
+	if !s.disk.IsAmple(s.db.History().CachedReport().Bytes) && s.repair.Degraded() == nil {
 		s.snaps.RemoveUnusable(math.MaxUint64)
 	}
 }
@@ -103,7 +126,7 @@ func (s *Store) reclaimSpace() {
 	)
 	pause := reclaimPause
 	s.every(reclaimEvery, func() {
-		full := s.disk.belowMinimum()
+		full := s.disk.BelowMinimum()
 		now := s.db.Counts()
 		deleting := now != seen
 		seen = now
@@ -157,7 +180,7 @@ func (s *Store) CollectGarbage(ctx context.Context) (mvcc.Maintained, error) {
 		return mvcc.Maintained{}, err
 	}
 	// If these fail, as on a full disk, the older garbage can still be collected.
-	if s.disk.refusal() == nil {
+	if s.disk.Refusal() == nil {
 		_ = s.db.Store().WaitSwept(ctx)
 		if s.snapshotHoldsWatermark() && !s.isRestoring() {
 			_ = s.snapshot(ctx)
@@ -176,7 +199,7 @@ func (s *Store) Compact(ctx context.Context) (mvcc.Maintained, error) {
 	if _, _, hasLeader := s.Leader(); hasLeader {
 		_ = s.catchUp(ctx, nil) // a node that cannot catch up still compacts
 	}
-	s.snapshotGate.allowTrial()
+	s.snapshotGate.AllowTrial()
 	err := s.purgeIfDue(ctx)
 	if err != nil && !errors.Is(err, ErrDiskFull) { // the compaction may free the space for the purge
 		return mvcc.Maintained{}, err
@@ -193,8 +216,8 @@ func (s *Store) compact(ctx context.Context) (mvcc.Maintained, error) {
 		return mvcc.Maintained{}, fmt.Errorf("%w: waiting for another compaction: %w", ErrNotReady, err)
 	}
 	defer s.compacting.Release(1)
-	s.disk.check()
-	if err := s.disk.refusal(); err != nil {
+	s.disk.Check()
+	if err := s.disk.Refusal(); err != nil {
 		return mvcc.Maintained{}, err
 	}
 	postponed, err := s.releaseOldVersions(ctx)
@@ -205,7 +228,7 @@ func (s *Store) compact(ctx context.Context) (mvcc.Maintained, error) {
 		return mvcc.Maintained{}, err
 	}
 	m, err := s.db.Compact(ctx)
-	s.disk.data.Store(s.db.Store().DataBytes())
+	s.disk.MeasureData()
 	if err != nil || !postponed {
 		return m, err
 	}

@@ -202,7 +202,7 @@ func (c *stateCollector) Collect(ch chan<- prometheus.Metric) {
 		gauge(d.contact, contact.Seconds())
 	}
 	gauge(d.queue, float64(s.queue.slots.inUse()))
-	space := s.DiskSpace()
+	space := s.disk.Space()
 	gauge(d.free, float64(space.Free))
 	gauge(d.wanted, float64(space.Wanted))
 	gauge(d.snapshot, float64(s.fsm.SnapshotIndex()))

@@ -15,6 +15,7 @@ import (
 	"github.com/neogan74/konsul/internal/peer"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/raftstore/datadir"
+	"github.com/neogan74/konsul/raftstore/disk"
 	"github.com/neogan74/konsul/raftstore/internal/clustertime"
 	"github.com/neogan74/konsul/raftstore/internal/raftlog"
 	"github.com/neogan74/konsul/raftstore/internal/snapstore"
@@ -30,8 +31,8 @@ type node struct {
 	id  *datadir.Identity
 
 	metrics *metrics
-	disk    *diskWatch
-	latency diskLatency
+	disk    *disk.Monitor
+	latency disk.Latency
 	work    workClocks
 	logs    *raftlog.Log
 	snaps   *snapstore.Store
@@ -44,7 +45,7 @@ type node struct {
 	trans   *transport.Transport // nil in memory, and in an embedded store
 	raft    *raft.Raft
 
-	snapshotGate *snapshotGate
+	snapshotGate *disk.SnapshotGate
 
 	// removedAt is the last index of the log when this process marked the node as removed.
 	removedAt atomic.Uint64
@@ -211,14 +212,8 @@ func (n *node) HasState() bool {
 // request on a connection takes four round trips.
 func (n *node) MinTimeout() time.Duration { return min(n.cfg.Heartbeat, 10*time.Second) }
 
-// CheckFreeSpace returns ErrDiskFull if the data directory's disk is too full for new data, and
-// ErrNotReady if it has another fault.
-func (n *node) CheckFreeSpace() error {
-	if n.disk.belowMinimum() {
-		return n.disk.err()
-	}
-	return nil
-}
+// Disk is the monitor of the data directory's disk.
+func (n *node) Disk() *disk.Monitor { return n.disk }
 
 // isUp reports whether Open has finished. Other nodes can connect before Raft runs.
 func (n *node) isUp() bool {

@@ -3,17 +3,19 @@ package raftstore
 import (
 	"errors"
 	"fmt"
-	"os"
+	"io"
 	"strings"
-	"syscall"
 	"testing"
+	"testing/iotest"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+	"github.com/stretchr/testify/require"
 
-	"github.com/neogan74/konsul/internal/disk/filesys"
+	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/internal/peer"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/raftstore/disk"
 	"github.com/neogan74/konsul/raftstore/internal/status"
 )
 
@@ -59,39 +61,6 @@ func TestOutcomes(t *testing.T) {
 	}
 }
 
-// An engine that waits for space makes the disk full, whatever the free space is.
-func TestDiskIsFullWhenTheEngineWaits(t *testing.T) {
-	d := newDiskWatch(t.TempDir(), 1, 1, hclog.NewNullLogger())
-	waits := true
-	d.engineWaits = func() error {
-		if waits {
-			return mvcc.ErrNoSpace
-		}
-		return nil
-	}
-	d.check()
-	if !d.belowMinimum() || !d.belowReserve() {
-		t.Errorf("below the minimum %v, the reserve %v", d.belowMinimum(), d.belowReserve())
-	}
-	waits = false
-	d.check()
-	if d.belowMinimum() || d.belowReserve() {
-		t.Error("still full")
-	}
-}
-
-// A disk that fails for another reason than space is not called full.
-func TestAnotherFaultOfTheDiskIsNamed(t *testing.T) {
-	d := newDiskWatch(t.TempDir(), 1, 1, hclog.NewNullLogger())
-	d.engineWaits = func() error {
-		return &os.PathError{Op: "open", Path: "/data/engine/00002.mem", Err: syscall.EMFILE}
-	}
-	d.check()
-	if err := d.err(); !d.belowReserve() || errors.Is(err, ErrDiskFull) || !errors.Is(err, ErrNotReady) || !strings.Contains(err.Error(), "/data/engine/00002.mem: too many open files") {
-		t.Errorf("below the reserve %v, error %v", d.belowReserve(), err)
-	}
-}
-
 // Damage in the engine that is found while an entry is applied ends the node with the
 // same words as damage that is found elsewhere.
 func TestCannotApplyForDamage(t *testing.T) {
@@ -109,27 +78,9 @@ func TestCannotApplyForDamage(t *testing.T) {
 	}
 }
 
-// A backup leaves a quarter more than the minimum, on the file system that it is written to.
-func TestBackupSpaceCheck(t *testing.T) {
-	dir := t.TempDir()
-	_, free, _, err := filesys.Space(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for name, c := range map[string]struct {
-		minFree int64
-		dir     string
-		want    error
-	}{
-		"plenty":                        {free / 4, dir, nil},
-		"above the minimum, not enough": {free * 9 / 10, dir, ErrDiskFull},
-		"below the minimum":             {2 * free, dir, ErrDiskFull},
-		"no minimum":                    {0, dir, nil},
-		"no such directory":             {2 * free, dir + "/none", nil},
-		"another file system":           {2 * free, "/proc", nil},
-	} {
-		if err := BackupSpaceCheck(dir, c.minFree)(c.dir); !errors.Is(err, c.want) {
-			t.Errorf("%s: %v, want %v", name, err, c.want)
-		}
-	}
+func TestALeadersSnapshotThatCannotFitIsNotRead(t *testing.T) {
+	s := &Store{node: &node{fsm: new(fsm.FSM), disk: disk.NewMonitor(t.TempDir(), disk.Limits{Minimum: 1}, hclog.NewNullLogger())}}
+	err := s.readReceived(&raft.InstallSnapshotRequest{LastLogIndex: 7, Size: 1 << 55},
+		iotest.ErrReader(io.ErrUnexpectedEOF))
+	require.ErrorIs(t, err, ErrDiskFull)
 }

@@ -44,7 +44,7 @@ func (n *node) Stalled() error {
 		return fmt.Errorf("%w: it cannot append to its Raft log: use another node, and check this node's disk",
 			ErrNotReady)
 	}
-	if took := n.logs.Writing(); took > n.stallLimit()+syncsPerAppend*n.latency.shortest() {
+	if took := n.logs.Writing(); took > n.stallLimit()+syncsPerAppend*n.latency.Shortest() {
 		return fmt.Errorf("%w: a write to its Raft log has hung for %s: use another node, and check this node's disk",
 			ErrNotReady, took.Round(100*time.Millisecond))
 	}

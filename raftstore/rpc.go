@@ -22,7 +22,7 @@ const (
 	methodApply        uint16 = 1  // an encoded command -> command.Result, see timingTag; leader
 	methodReadIndex    uint16 = 2  // nothing -> indexResponse; leader
 	methodMember       uint16 = 3  // nothing -> memberResponse in JSON, or ErrNotMember; any node
-	methodDisk         uint16 = 6  // nothing -> diskReport; any node
+	methodDisk         uint16 = 6  // nothing -> disk.Report; any node
 	methodAwaitLock    uint16 = 13 // a session, a zero byte and a key -> nothing, at its turn; leader
 	methodHistory      uint16 = 14 // see history.History.Serve; any node
 	methodCommitNotice uint16 = 15 // indexResponse -> nothing; follower

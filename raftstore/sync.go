@@ -14,6 +14,7 @@ import (
 	"github.com/neogan74/konsul/internal/security/encryption"
 	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/raftstore/datadir"
+	"github.com/neogan74/konsul/raftstore/disk"
 	"github.com/neogan74/konsul/raftstore/internal/startup"
 )
 
@@ -115,7 +116,7 @@ func (s *syncer) writeCopy(ctx context.Context, dir string) (out Synced, err err
 	if err != nil {
 		return out, err
 	}
-	checkSpace := func() error { return BackupSpaceCheck(dir, s.cfg.MinFreeSpace)(dir) }
+	checkSpace := func() error { return disk.BackupCheck(dir, s.cfg.MinFreeSpace)(dir) }
 	files := s.cfg.Files()
 	files.DataDir = dir
 	// A crash loses the writes after this sync, so the directory continues above their indexes.

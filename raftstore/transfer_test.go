@@ -23,8 +23,8 @@ func TestTransferToAVoterThatCannotLead(t *testing.T) {
 		"it is down":     func(n *raftstoretest.Node) func() { n.Stop(); return n.Start },
 		"its disk hangs": func(n *raftstoretest.Node) func() { return n.Store.HangAppends() },
 		"its disk is full": func(n *raftstoretest.Node) func() {
-			n.Store.SetDiskLow(true)
-			return func() { n.Store.SetDiskLow(false) }
+			n.Store.SetDiskFull(true)
+			return func() { n.Store.SetDiskFull(false) }
 		},
 	} {
 		bubble.Run(t, name, func(t *testing.T) {

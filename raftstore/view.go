@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -150,7 +151,7 @@ func (r *reader) waitApplied(ctx context.Context, index uint64) error {
 	}
 	ctx, cancel := r.withDeadline(ctx)
 	defer cancel()
-	if r.disk.belowReserve() {
+	if r.disk.BelowReserve() {
 		// This node accepts no entries from the leader, so a long wait is useless.
 		var stop context.CancelFunc
 		ctx, stop = context.WithTimeout(ctx, 2*r.cfg.CommitTimeout)
@@ -162,10 +163,8 @@ func (r *reader) waitApplied(ctx context.Context, index uint64) error {
 		return nil
 	case errors.Is(err, mvcc.ErrClosed):
 		return ErrShuttingDown
-	case r.disk.belowReserve():
-		return r.disk.err()
 	}
-	return fmt.Errorf("%w: waiting for index %d: %w", ErrNotReady, index, err)
+	return cmp.Or(r.disk.Refusal(), fmt.Errorf("%w: waiting for index %d: %w", ErrNotReady, index, err))
 }
 
 // waitVisible waits until all commands and configurations up to index are published.

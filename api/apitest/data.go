@@ -10,6 +10,7 @@ import (
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/raftstore"
+	"github.com/neogan74/konsul/raftstore/disk"
 	"github.com/neogan74/konsul/raftstore/restore"
 )
 
@@ -34,8 +35,5 @@ func (l *Local) RestoreProgress() (wire.RestoreProgress, error) { return l.FSM.R
 // CheckRestoreSpace implements backups.Node.
 func (l *Local) CheckRestoreSpace(snapshot.Footer) error { return nil }
 
-// CheckFreeSpace implements admin.Node.
-func (l *Local) CheckFreeSpace() error { return nil }
-
-// DiskSpace implements admin.Node.
-func (l *Local) DiskSpace() raftstore.DiskSpace { return raftstore.DiskSpace{} }
+// Disk implements admin.Node. It measures nothing.
+func (l *Local) Disk() *disk.Monitor { return new(disk.Monitor) }

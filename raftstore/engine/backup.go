@@ -24,7 +24,7 @@ func (e *Engine) Backup(path string) error {
 		return err
 	}
 	dir.Encrypt(e.opts.Keys)
-	dir.SetSpaceCheck(e.store.CheckBackupSpace)
+	dir.SetSpaceCheck(e.store.Disk().CheckBackup)
 	_, err = dir.Save(func(w io.Writer) (snapshot.Header, snapshot.Footer, error) {
 		// An embedded store is never stale (see read), and needs no marker for increments.
 		return e.store.Backup(e.opts.Context, w, raftstore.BackupOptions{Stale: e.embedded})
@@ -43,7 +43,7 @@ func (e *Engine) Restore(path string) error {
 }
 
 func (e *Engine) restore(path string) error {
-	if err := e.store.CheckFreeSpace(); err != nil { // the store would retry for a minute
+	if err := e.store.Disk().CheckFreeSpace(); err != nil { // the store would retry for a minute
 		return err
 	}
 	dir, name, err := backup.Locate(e.opts.BackupDir, path)

@@ -19,6 +19,7 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/store"
 	"github.com/neogan74/konsul/internal/registry"
 	"github.com/neogan74/konsul/raftstore"
+	"github.com/neogan74/konsul/raftstore/disk"
 	"github.com/neogan74/konsul/service/request"
 )
 
@@ -64,8 +65,7 @@ type Engine interface {
 	ViewAt(index uint64) (request.View, error)
 	Digest(ctx context.Context, index uint64) (sum [32]byte, records uint64, err error)
 	Usage() (mvcc.Usage, error)
-	CheckFreeSpace() error
-	DiskSpace() raftstore.DiskSpace
+	Disk() *disk.Monitor
 	History() *history.History
 	CollectGarbage(ctx context.Context) (mvcc.Maintained, error)
 	// Compact first drops the history, unless drop is nil.

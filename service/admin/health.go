@@ -82,7 +82,7 @@ func (a *Admin) ownHealth(ctx context.Context, c *request.Caller) wire.Health {
 			used, quota, apierror.QuotaAdvice)
 		h.Warnings = append(slices.Clip(h.Warnings), warning)
 	}
-	if warning := a.node.DiskSpace().Warning(); warning != "" {
+	if warning := a.node.Disk().Space().Warning(); warning != "" {
 		h.Warnings = append(slices.Clip(h.Warnings), warning)
 	}
 	if engine.history.Shortened {
@@ -113,7 +113,7 @@ func (a *Admin) diagnose(h wire.Health, ready, hang error) (status, reason strin
 	if a.cfg.Trouble != nil {
 		trouble = a.cfg.Trouble()
 	}
-	if err := cmp.Or(ready, degraded, a.node.CheckFreeSpace(), trouble); err != nil {
+	if err := cmp.Or(ready, degraded, a.node.Disk().CheckFreeSpace(), trouble); err != nil {
 		return wire.NodeDegraded, err.Error()
 	}
 	return wire.NodeHealthy, ""

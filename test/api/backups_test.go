@@ -22,6 +22,7 @@ import (
 	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/raftstore"
+	"github.com/neogan74/konsul/raftstore/disk"
 	"github.com/neogan74/konsul/service"
 	"github.com/neogan74/konsul/service/backups"
 )
@@ -248,7 +249,7 @@ func TestABackupWithoutFreeSpace(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	dir.SetSpaceCheck(raftstore.BackupSpaceCheck(t.TempDir(), 1<<60))
+	dir.SetSpaceCheck(disk.BackupCheck(t.TempDir(), 1<<60))
 	s := apitest.Start(t, apitest.Config{Service: service.Config{Backups: backups.Config{Dir: dir}}},
 		apitest.NewLocal(t), nil)
 	s.Put("/kv/a", "1")

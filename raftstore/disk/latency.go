@@ -1,4 +1,4 @@
-package raftstore
+package disk
 
 import (
 	"fmt"
@@ -20,16 +20,16 @@ const (
 	appendUnit = 1 << 20
 )
 
-// diskLatency records the durations of the newest appends to the log, fsync included.
-type diskLatency struct {
+// Latency records the durations of the newest appends to the log, fsync included.
+type Latency struct {
 	mu        sync.Mutex
 	recent    [slowCount]time.Duration
 	ended     time.Time // of the newest append
 	slowSince time.Time // the start of the current run of slow appends
 }
 
-// observe records an append that has just ended.
-func (d *diskLatency) observe(bytes int, took time.Duration) {
+// Observe records an append that has just ended.
+func (d *Latency) Observe(bytes int, took time.Duration) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.ended = time.Now()
@@ -40,9 +40,9 @@ func (d *diskLatency) observe(bytes int, took time.Duration) {
 	d.recent[0] = took / time.Duration(max(bytes/appendUnit, 1))
 }
 
-// longest returns the longest of the newest appends. Before the first one it returns slowAppend:
+// Longest returns the longest of the newest appends. Before the first one it returns slowAppend:
 // a disk that was not measured does not count as fast.
-func (d *diskLatency) longest() time.Duration {
+func (d *Latency) Longest() time.Duration {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.ended.IsZero() {
@@ -51,23 +51,23 @@ func (d *diskLatency) longest() time.Duration {
 	return slices.Max(d.recent[:])
 }
 
-// shortest returns the shortest of the newest appends, which a single spike does not raise.
-func (d *diskLatency) shortest() time.Duration {
-	took, _ := d.slow()
+// Shortest returns the shortest of the newest appends, which a single spike does not raise.
+func (d *Latency) Shortest() time.Duration {
+	took, _ := d.Slow()
 	return took
 }
 
-// slow returns the shortest of the newest appends, and whether the disk is slow.
-func (d *diskLatency) slow() (time.Duration, bool) {
+// Slow returns the shortest of the newest appends, and whether the disk is slow.
+func (d *Latency) Slow() (time.Duration, bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	took := slices.Min(d.recent[:])
 	return took, took >= slowAppend && d.ended.Sub(d.slowSince) >= slowPeriod && time.Since(d.ended) < slowExpiry
 }
 
-// err returns an error while the disk is slow.
-func (d *diskLatency) err() error {
-	took, slow := d.slow()
+// Err returns an error while the disk is slow.
+func (d *Latency) Err() error {
+	took, slow := d.Slow()
 	if !slow {
 		return nil
 	}
