@@ -16,6 +16,7 @@ import (
 	"github.com/neogan74/konsul/internal/peer"
 	"github.com/neogan74/konsul/raftstore/internal/status"
 	"github.com/neogan74/konsul/raftstore/restore"
+	"github.com/neogan74/konsul/raftstore/timing"
 )
 
 // Apply makes a write: it appends a command to the Raft log and returns the command's result. It
@@ -143,7 +144,7 @@ func (s *Store) applyAnywhere(ctx context.Context, p *Proposal, data []byte) (*c
 		}
 		begin := time.Now()
 		s.leadership.pause(ctx, changed, attempt)
-		p.Timing.add(Timing{stageElection: time.Since(begin)})
+		p.Timing.Add(timing.Stages{timing.Election: time.Since(begin)})
 		if ctx.Err() != nil {
 			return nil, err
 		}
@@ -199,8 +200,8 @@ func (s *Store) forward(ctx context.Context, id, addr string, p *Proposal, data 
 	defer stop()
 	begin := time.Now()
 	b, err := s.client.Call(peer.WithOrigin(ctx, p.Tenant, p.RequestID), id, addr, methodApply, data)
-	stages, b := cutTiming(b, time.Since(begin))
-	p.Timing.add(stages)
+	stages, b := timing.CutResponse(b, time.Since(begin))
+	p.Timing.Add(stages)
 	if err != nil {
 		return nil, s.remoteApply(addr, err)
 	}
@@ -230,14 +231,14 @@ func (s *Store) remoteApply(addr string, err error) error {
 }
 
 // propose queues an entry for Raft, on the leader, and waits until it is committed and applied.
-// timing may be nil.
-func (s *Store) propose(ctx context.Context, data []byte, tenant fair.Tenant, timing *Timing) (*command.Result, error) {
+// stages may be nil.
+func (s *Store) propose(ctx context.Context, data []byte, tenant fair.Tenant, stages *timing.Stages) (*command.Result, error) {
 	p := &proposal{data: data, tenant: tenant, done: make(chan struct{})}
 	if err := s.admitProposal(p); err != nil {
 		return nil, err
 	}
 	s.queue.put(p)
-	return s.queue.wait(ctx, p, timing)
+	return s.queue.wait(ctx, p, stages)
 }
 
 // admitProposal takes a slot of the proposal queue for p, on the leader.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/raftstore/internal/clustertime"
+	"github.com/neogan74/konsul/raftstore/internal/future"
 )
 
 // ClusterTime is approximately the current cluster time, in nanoseconds since the cluster began. It
@@ -64,7 +65,7 @@ func (q *proposalQueue) proposeTick(term uint64, due int64) (more bool, err erro
 		return false, err
 	}
 	f := q.raft.Apply(tickEntry, q.cfg.Election)
-	if err := await(q.stopping, f); err != nil {
+	if err := future.Await(q.stopping, f); err != nil {
 		if !errors.Is(err, raft.ErrNotLeader) && !errors.Is(err, raft.ErrLeadershipLost) {
 			q.log.Debug("a tick failed and is tried again", "error", err)
 		}

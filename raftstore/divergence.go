@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/neogan74/konsul/raftstore/internal/divergence"
+	"github.com/neogan74/konsul/raftstore/internal/readindex"
 	"github.com/neogan74/konsul/raftstore/internal/status"
 )
 
@@ -98,8 +99,8 @@ func (n *node) confirmedTerm(id, addr string) (uint64, error) {
 	if err != nil {
 		return 0, err
 	}
-	response, err := decodeIndexResponse(b)
-	return response.term, err
+	response, err := readindex.Decode(b)
+	return response.Term, err
 }
 
 // sendDigest reports this node's digest to the leader, and returns the current round.

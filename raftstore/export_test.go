@@ -10,6 +10,7 @@ import (
 
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/raftstore/disk"
+	"github.com/neogan74/konsul/raftstore/internal/future"
 )
 
 // SetLargeState sets the size from which a state is large.
@@ -52,7 +53,7 @@ func (s *Store) FirstLogIndex() uint64 {
 
 // RefusedAtOnce proposes an entry and reports whether raft refused it at once.
 func (s *Store) RefusedAtOnce() bool {
-	return refused(s.raft.Apply(command.Empty(), 0))
+	return future.Refused(s.raft.Apply(command.Empty(), 0))
 }
 
 // LeaderReported acts as if the leader had reported this commit index.
@@ -60,7 +61,7 @@ func (s *Store) LeaderReported(commit uint64) { s.leaderReported(commit, time.No
 
 // Staleness is what a stale read would return.
 func (s *Store) Staleness() time.Duration {
-	estimate, _ := s.staleness.measure()
+	estimate, _ := s.staleness.Measure()
 	return estimate
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/raftstore/internal/future"
 )
 
 // leadership tracks the leader, makes this node ready when it is elected, and transfers its
@@ -157,7 +158,7 @@ func (l *leadership) beginTerm() {
 // the newest index would differ between nodes. Snapshots would fail, and digests wait, until
 // the next write.
 func (l *leadership) firstEntry() error {
-	return await(l.stopping, l.raft.Apply(command.Empty(), l.cfg.Election))
+	return future.Await(l.stopping, l.raft.Apply(command.Empty(), l.cfg.Election))
 }
 
 // afterChange calls its argument once another node leads, and the last contact with the leader at

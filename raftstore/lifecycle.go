@@ -30,9 +30,9 @@ func (s *Store) loops(ticks *clustertime.Ticker) []loop {
 		{"leadership", s.leadership.watch},
 		{"removal", s.removal.watch},
 		{"proposal queue", s.queue.run},
-		{"commit index", s.commits.run},
+		{"commit index", func() { s.commits.Run(s.stopping) }},
 		{"commit notices", s.sendCommits},
-		{"staleness", func() { s.every(leadershipPoll, func() { s.staleness.noteLeading(time.Now()) }) }},
+		{"staleness", func() { s.every(leadershipPoll, s.staleness.NoteLeading) }},
 		{"first catch-up", s.becomeReadable},
 		{"ticker", ticks.Run},
 		{"checkpoints", func() { s.every(checkpointPoll, s.machine.checkpoints.check) }},
@@ -148,7 +148,7 @@ func (s *Store) shutdown(ctx context.Context) error {
 func (s *Store) drain(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, 4*(s.cfg.LeaderLease+s.cfg.Heartbeat))
 	defer cancel()
-	for s.queue.slots.inUse() > 0 || s.responding.Load() > 0 || s.indexes.busy() || s.getsCommands() {
+	for s.queue.slots.inUse() > 0 || s.responding.Load() > 0 || s.indexes.Busy() || s.getsCommands() {
 		if sleep.For(ctx, 5*time.Millisecond) != nil {
 			return
 		}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/neogan74/konsul/raftstore/internal/future"
 	"github.com/neogan74/konsul/raftstore/restore"
 )
 
@@ -26,7 +27,7 @@ func (s *Store) Bootstrap(clusterID string, servers []Server) error {
 	if err := s.id.SetClusterID(clusterID); err != nil {
 		return err
 	}
-	if err := await(s.stopping, s.raft.BootstrapCluster(Configuration(servers))); err != nil {
+	if err := future.Await(s.stopping, s.raft.BootstrapCluster(Configuration(servers))); err != nil {
 		return fmt.Errorf("bootstrapping cluster: %w", err)
 	}
 	return nil
@@ -86,7 +87,7 @@ func (s *Store) changeMembers(ctx context.Context, what string, do func(time.Dur
 	if restore.Pending(s.fsm, s.raft) { // raft does not fast-forward while a change is not committed
 		return fmt.Errorf("%s: %w: a restore is being completed", what, ErrNotReady)
 	}
-	if err := outcome(await(ctx, do(enqueueTime(ctx)))); err != nil {
+	if err := outcome(future.Await(ctx, do(enqueueTime(ctx)))); err != nil {
 		return fmt.Errorf("%s: %w", what, err)
 	}
 	return nil

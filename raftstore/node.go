@@ -20,6 +20,7 @@ import (
 	"github.com/neogan74/konsul/raftstore/internal/raftlog"
 	"github.com/neogan74/konsul/raftstore/internal/snapstore"
 	"github.com/neogan74/konsul/raftstore/internal/transport"
+	"github.com/neogan74/konsul/raftstore/timing"
 )
 
 // node is the base of the parts of a Store: Raft, its log and snapshots, the engine and the state
@@ -33,7 +34,7 @@ type node struct {
 	metrics *metrics
 	disk    *disk.Monitor
 	latency disk.Latency
-	work    workClocks
+	work    *timing.Clocks
 	logs    *raftlog.Log
 	snaps   *snapstore.Store
 	db      *mvcc.DB
@@ -64,7 +65,6 @@ func newNode(cfg Config) *node {
 	if cfg.embedded {
 		n.cfg.Fatal = n.halt
 	}
-	n.work.start = time.Now()
 	n.closing, n.startClosing = context.WithCancel(context.Background())
 	n.stopping, n.startStopping = context.WithCancel(context.Background())
 	return n

@@ -127,7 +127,6 @@ func (w *progressWatch) entriesWait() bool {
 
 // isWorking reports whether this leader's own work explains the wait, on a disk that responds.
 func (w *progressWatch) isWorking(waited time.Duration) bool {
-	_, applying := w.work.applying.Since()
 	// This disk gets more time than the others, so that chance does not decide among equal ones.
 	probeTimeout := w.probeTimeout(waited) * 3 / 2
 	var limit time.Duration
@@ -137,7 +136,7 @@ func (w *progressWatch) isWorking(waited time.Duration) bool {
 		probeTimeout = w.cfg.StallTimeout // the restore itself slows the disk down
 	case w.logs.Writing() > 0:
 		limit = w.cfg.StallTimeout
-	case applying:
+	case w.work.Applying():
 		limit = longApply * w.stallLimit()
 	}
 	return waited < limit && w.syncsWithin(w.stopping, probeTimeout)
@@ -186,7 +185,7 @@ func (w *progressWatch) handleCanLead(ctx context.Context, _ string, request []b
 	if _, err := binary.Decode(request, binary.BigEndian, &waited); err != nil {
 		return nil, fmt.Errorf("decoding the leader's waiting time: %w", err)
 	}
-	idle := min(w.trans.Idle(), w.work.idle()) > min(waited/2, w.stallLimit())
+	idle := min(w.trans.Idle(), w.work.Idle()) > min(waited/2, w.stallLimit())
 	able := idle && w.candidacy.mayCampaign(true) && w.syncsWithin(ctx, w.probeTimeout(waited))
 	return binary.Append(nil, binary.BigEndian, able)
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/security/acl"
+	"github.com/neogan74/konsul/raftstore/timing"
 )
 
 // Proposal is a command for Store.Apply, and who makes it. Command and By are required.
@@ -32,7 +33,7 @@ type Proposal struct {
 	// RequestID names the client's request in the leader's log lines about the command.
 	RequestID string
 	// Timing, if not nil, gets the time of each stage added before Apply returns.
-	Timing *Timing
+	Timing *timing.Stages
 }
 
 // Own returns the proposal for a write that a node makes for itself, for a cause such as

@@ -13,6 +13,8 @@ import (
 
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/fair"
+	"github.com/neogan74/konsul/raftstore/internal/future"
+	"github.com/neogan74/konsul/raftstore/timing"
 )
 
 var errQueueFull = fmt.Errorf("%w: the queue of proposals is full, and this caller has used its share: "+
@@ -41,7 +43,7 @@ type proposal struct {
 	result *command.Result
 	// For timingAt. sent is set before step is proposalTaken, and ended before done is closed.
 	queued      time.Duration
-	sent, ended reading
+	sent, ended timing.Reading
 }
 
 const (
@@ -49,6 +51,14 @@ const (
 	proposalTaken
 	proposalAbandoned
 )
+
+// timingAt returns the stages of p up to a moment.
+func (p *proposal) timingAt(now timing.Reading) timing.Stages {
+	if p.step.Load() != proposalTaken {
+		return timing.Stages{timing.Queue: now.At - p.queued}
+	}
+	return timing.OfProposal(p.queued, p.sent, now)
+}
 
 // proposalQueue passes proposals to raft in batches, which backlog selects. While a batch is in
 // flight, new proposals queue. They go as the next batch when it completes, or shortly after that
@@ -113,19 +123,19 @@ func (q *proposalQueue) reserve(p *proposal) bool {
 			return false
 		}
 		victim.err = errQueueFull
-		q.respond(victim, q.readClocks())
+		q.respond(victim, q.work.Read())
 	}
 	return true
 }
 
 // put queues a proposal that was admitted. It does not block.
 func (q *proposalQueue) put(p *proposal) {
-	p.queued = time.Since(q.work.start)
+	p.queued = q.work.Now()
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.isSteppingDown() { // checked under mu, so that no proposal misses interrupt
 		p.err = ErrNotLeader
-		q.respond(p, q.readClocks())
+		q.respond(p, q.work.Read())
 		return
 	}
 	p.interrupted = q.interrupted
@@ -135,20 +145,20 @@ func (q *proposalQueue) put(p *proposal) {
 	}
 }
 
-// wait returns a proposal's result, and adds its stages to timing. If the wait ends before the
+// wait returns a proposal's result, and adds its times to stages. If the wait ends before the
 // proposal queue has taken the proposal, it never reaches raft.
-func (q *proposalQueue) wait(ctx context.Context, p *proposal, timing *Timing) (*command.Result, error) {
+func (q *proposalQueue) wait(ctx context.Context, p *proposal, stages *timing.Stages) (*command.Result, error) {
 	var cause, refusal error
 	select {
 	case <-p.done:
-		timing.add(p.timingAt(p.ended))
+		stages.Add(p.timingAt(p.ended))
 		return p.result, p.err
 	case <-ctx.Done():
 		cause, refusal = ctx.Err(), cmp.Or(q.Stalled(), errWaitedTooLong(ctx))
 	case <-p.interrupted:
 		cause, refusal = raft.ErrLeadershipLost, ErrNotLeader
 	}
-	timing.add(p.timingAt(q.readClocks()))
+	stages.Add(p.timingAt(q.work.Read()))
 	abandoned := p.step.CompareAndSwap(proposalWaiting, proposalAbandoned)
 	if abandoned {
 		return nil, refusal
@@ -178,7 +188,7 @@ func (q *proposalQueue) sendLocked(inTime bool) {
 		batch := taken[:0]
 		now := time.Now()
 		last := q.raft.LastIndex()
-		clocks := q.readClocks()
+		clocks := q.work.Read()
 		for _, p := range taken {
 			p.sent = clocks
 			if q.submit(p) {
@@ -238,7 +248,7 @@ func (q *proposalQueue) submit(p *proposal) bool {
 	if q.raft.State() == raft.Leader {
 		p.future = q.raft.ApplyLog(raft.Log{Data: p.data}, 0)
 	}
-	if refused(p.future) {
+	if future.Refused(p.future) {
 		q.end(p, p.sent)
 		return false
 	}
@@ -254,13 +264,13 @@ func (notLeader) Index() uint64 { return 0 }
 func (notLeader) Response() any { return nil }
 
 // end waits for raft's result of a proposal and passes it on.
-func (q *proposalQueue) end(p *proposal, at reading) {
+func (q *proposalQueue) end(p *proposal, at timing.Reading) {
 	p.result, p.err = q.resultOf(p.future)
 	q.respond(p, at)
 }
 
 // respond passes the result or the error of a proposal to its caller.
-func (q *proposalQueue) respond(p *proposal, at reading) {
+func (q *proposalQueue) respond(p *proposal, at timing.Reading) {
 	p.ended = at
 	q.slots.release(int64(len(p.data)))
 	close(p.done)
@@ -271,9 +281,9 @@ func (q *proposalQueue) run() {
 		select {
 		case batch := <-q.sent:
 			// The last future nearly always ends last, so this wakes up once.
-			_ = awaitUntil(q.stopped, batch[len(batch)-1].future)
-			clocks := q.readClocks()
-			q.next(len(batch), clocks.applied-batch[0].sent.applied)
+			_ = future.AwaitUntil(q.stopped, batch[len(batch)-1].future)
+			clocks := q.work.Read()
+			q.next(len(batch), clocks.Applied-batch[0].sent.Applied)
 			for _, p := range batch {
 				q.end(p, clocks)
 			}
@@ -307,7 +317,7 @@ func (q *proposalQueue) timedOut() {
 
 // resultOf waits for a proposal and returns its outcome.
 func (q *proposalQueue) resultOf(f raft.ApplyFuture) (*command.Result, error) {
-	err := awaitUntil(q.stopped, f)
+	err := future.AwaitUntil(q.stopped, f)
 	if err != nil {
 		return nil, outcome(err)
 	}

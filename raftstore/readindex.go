@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/neogan74/konsul/internal/peer"
+	"github.com/neogan74/konsul/raftstore/internal/readindex"
 	"github.com/neogan74/konsul/raftstore/internal/status"
 )
 
@@ -27,7 +28,7 @@ import (
 //     a later leader could have committed more.
 //  3. Both steps of rule 2 happen after the read began. Reads share a request for an index, but a
 //     read never joins a request in progress, whose index may be older than the last write. It
-//     waits for the next one (indexBatcher).
+//     waits for the next one (readindex.Batcher).
 //
 // A follower asks the leader, which follows the same rules as for a read of its own. No rule
 // depends on a clock or a lease. It does not matter if the response is delayed, or if the leader is
@@ -46,7 +47,7 @@ func (r *reader) ReadIndex(ctx context.Context) (uint64, error) {
 			return 0, err
 		}
 		changed := r.leader.LeaderChanges()
-		index, err := r.indexes.wait(ctx)
+		index, err := r.indexes.Wait(ctx)
 		if err == nil {
 			return index, nil
 		}
@@ -65,19 +66,19 @@ func (r *reader) ReadIndex(ctx context.Context) (uint64, error) {
 
 // fetchIndex gets the read index for one batch of reads. A leader confirms its own index. A
 // follower sends a request to the leader, where it joins the next batch (handleReadIndex).
-func (r *reader) fetchIndex(ctx context.Context) (uint64, error) {
+func (r *reader) fetchIndex() (uint64, error) {
 	if err := r.usable(); err != nil {
 		return 0, err
 	}
 	if r.raft.State() == raft.Leader {
-		return r.confirmedIndex(ctx)
+		return r.confirmedIndex(r.closing)
 	}
 	id, addr, ok := r.Leader()
 	if !ok {
 		return 0, ErrNoLeader
 	}
 	// Fail fast if the leader is gone, so that several attempts fit into an election.
-	ctx, cancel := context.WithTimeout(ctx, 2*r.cfg.Heartbeat)
+	ctx, cancel := context.WithTimeout(r.closing, 2*r.cfg.Heartbeat)
 	defer cancel()
 	stop := r.leader.afterChange(addr, cancel)
 	defer stop()
@@ -86,19 +87,19 @@ func (r *reader) fetchIndex(ctx context.Context) (uint64, error) {
 	if err != nil {
 		return 0, r.remoteRead(addr, err)
 	}
-	resp, err := decodeIndexResponse(b)
+	resp, err := readindex.Decode(b)
 	if err != nil {
 		return 0, fmt.Errorf("%w: asking %s: %w", ErrNotReady, addr, err)
 	}
 	// The index is useful only if this node has the same entries as the leader. Raft guarantees
 	// that, unless a majority has lost data.
-	if err := r.logMatch.MayRead(resp.index); err != nil {
+	if err := r.logMatch.MayRead(resp.Index); err != nil {
 		return 0, err
 	}
-	r.staleness.confirmed.note(sample{at: begun, commit: resp.index})
+	r.staleness.NoteReadIndex(begun, resp.Index)
 	// The read need not wait for the leader's next entry or notice.
-	r.commits.notify(committed{indexResponse: resp, leader: id, addr: addr})
-	return resp.index, nil
+	r.commits.Notify(readindex.Commit{Response: resp, Leader: id, Addr: addr})
+	return resp.Index, nil
 }
 
 // remoteRead converts an error from the leader. A read may always be repeated.

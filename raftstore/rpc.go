@@ -14,18 +14,19 @@ import (
 	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/peer"
 	"github.com/neogan74/konsul/raftstore/internal/status"
+	"github.com/neogan74/konsul/raftstore/timing"
 )
 
 // The methods of this package on internal/peer. Package restore has 5 and 9, other packages' ids
 // start at 100.
 const (
-	methodApply        uint16 = 1  // an encoded command -> command.Result, see timingTag; leader
-	methodReadIndex    uint16 = 2  // nothing -> indexResponse; leader
+	methodApply        uint16 = 1  // an encoded command -> timing.Stages and command.Result; leader
+	methodReadIndex    uint16 = 2  // nothing -> readindex.Response; leader
 	methodMember       uint16 = 3  // nothing -> memberResponse in JSON, or ErrNotMember; any node
 	methodDisk         uint16 = 6  // nothing -> disk.Report; any node
 	methodAwaitLock    uint16 = 13 // a session, a zero byte and a key -> nothing, at its turn; leader
 	methodHistory      uint16 = 14 // see history.History.Serve; any node
-	methodCommitNotice uint16 = 15 // indexResponse -> nothing; follower
+	methodCommitNotice uint16 = 15 // readindex.Response -> nothing; follower
 	methodCanLead      uint16 = 16 // nanoseconds in 8 bytes -> a bool in 1 byte; follower
 
 	// A version that changes the digest of a state must use another id.
@@ -74,22 +75,22 @@ func (s *Store) handleApply(ctx context.Context, from string, data []byte) ([]by
 	s.forwarded.Set(time.Now())
 	s.responding.Add(1)
 	defer s.responding.Add(-1)
-	var timing Timing
-	res, err := s.proposeForwarded(ctx, from, data, &timing)
-	if took := timing.total(); took >= SlowRequest {
+	var stages timing.Stages
+	res, err := s.proposeForwarded(ctx, from, data, &stages)
+	if took := stages.Total(); took >= timing.SlowRequest {
 		s.log.Warn("slow forwarded write",
-			append([]any{"request_id", peer.RequestID(ctx), "from", from}, timing.Fields(took)...)...)
+			append([]any{"request_id", peer.RequestID(ctx), "from", from}, stages.Fields(took)...)...)
 	}
 	if err != nil {
 		s.log.Debug("a forwarded command failed", "request_id", peer.RequestID(ctx), "from", from, "error", err)
 		return nil, status.Encode(err)
 	}
-	return proto.MarshalOptions{}.MarshalAppend(timing.responsePrefix(), res)
+	return proto.MarshalOptions{}.MarshalAppend(stages.ResponsePrefix(), res)
 }
 
 // proposeForwarded never forwards the command again: the caller looks for the leader.
 func (s *Store) proposeForwarded(
-	ctx context.Context, from string, data []byte, timing *Timing,
+	ctx context.Context, from string, data []byte, stages *timing.Stages,
 ) (*command.Result, error) {
 	if err := s.serves(ctx, from); err != nil {
 		return nil, err
@@ -97,7 +98,7 @@ func (s *Store) proposeForwarded(
 	if err := s.checkForwarded(data); err != nil {
 		return nil, err
 	}
-	return s.propose(ctx, data, fair.FromContext(ctx), timing)
+	return s.propose(ctx, data, fair.FromContext(ctx), stages)
 }
 
 // checkForwarded fully validates a command from another node, because a command that cannot be
@@ -119,11 +120,11 @@ func (s *Store) handleReadIndex(ctx context.Context, from string, _ []byte) ([]b
 	}
 	ctx, cancel := s.withDeadline(ctx)
 	defer cancel()
-	index, err := s.indexes.wait(ctx)
+	index, err := s.indexes.Wait(ctx)
 	if err != nil {
 		return nil, status.Encode(err)
 	}
-	return s.indexResponseFor(index).encode(), nil
+	return s.indexResponseFor(index).Encode(), nil
 }
 
 // handleMember returns a memberResponse to a member, and ErrNotMember to another node.
@@ -179,7 +180,7 @@ func (s *Store) serves(ctx context.Context, from string) error {
 	}
 	ctx, cancel := s.withDeadline(ctx)
 	defer cancel()
-	if _, err := s.indexes.wait(ctx); err != nil {
+	if _, err := s.indexes.Wait(ctx); err != nil {
 		return fmt.Errorf("%w: %w", ErrNotReady, err)
 	}
 	if s.removalCommitted(ctx, from) && s.raft.State() == raft.Leader {

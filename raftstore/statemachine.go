@@ -36,8 +36,8 @@ var _ raft.BatchingFSM = (*stateMachine)(nil)
 
 // ApplyBatch implements raft.BatchingFSM.
 func (m *stateMachine) ApplyBatch(logs []*raft.Log) []any {
-	m.node.work.beginApply()
-	defer m.node.work.endApply()
+	m.node.work.BeginApply()
+	defer m.node.work.EndApply()
 	if hook := m.node.cfg.beforeApply; hook != nil {
 		hook()
 	}

@@ -15,17 +15,18 @@ import (
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/raftstoretest"
+	"github.com/neogan74/konsul/raftstore/timing"
 )
 
 // stages are the fields of a log line about a request, without "took".
 type stages map[string]time.Duration
 
-func measure(t *testing.T, request func(*raftstore.Timing)) stages {
+func measure(t *testing.T, request func(*timing.Stages)) stages {
 	t.Helper()
-	var timing raftstore.Timing
+	var times timing.Stages
 	begin := time.Now()
-	request(&timing)
-	got, fields := stages{}, timing.Fields(time.Since(begin))
+	request(&times)
+	got, fields := stages{}, times.Fields(time.Since(begin))
 	for i := 2; i < len(fields); i += 2 {
 		d, err := time.ParseDuration(fields[i+1].(string))
 		require.NoError(t, err)
@@ -36,11 +37,11 @@ func measure(t *testing.T, request func(*raftstore.Timing)) stages {
 
 func timedWrite(t *testing.T, n *raftstoretest.Node, timeout time.Duration) stages {
 	t.Helper()
-	return measure(t, func(timing *raftstore.Timing) {
+	return measure(t, func(times *timing.Stages) {
 		ctx, cancel := context.WithTimeout(t.Context(), timeout)
 		defer cancel()
 		p := raftstore.Own("test", raftstoretest.Set("k", "v"))
-		p.RequestID, p.Timing = "r1", timing
+		p.RequestID, p.Timing = "r1", times
 		_, err := n.Store.Apply(ctx, p)
 		assert.Equal(t, ctx.Err() != nil, err != nil, "%v", err)
 	})
@@ -48,8 +49,8 @@ func timedWrite(t *testing.T, n *raftstoretest.Node, timeout time.Duration) stag
 
 func timedRead(t *testing.T, n *raftstoretest.Node) stages {
 	t.Helper()
-	return measure(t, func(timing *raftstore.Timing) {
-		_, err := n.Get("k", raftstore.ReadOptions{Timing: timing})
+	return measure(t, func(times *timing.Stages) {
+		_, err := n.Get("k", raftstore.ReadOptions{Timing: times})
 		assert.NoError(t, err)
 	})
 }

@@ -10,6 +10,9 @@ import (
 
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/raftstore/internal/divergence"
+	"github.com/neogan74/konsul/raftstore/internal/readindex"
+	"github.com/neogan74/konsul/raftstore/internal/staleness"
+	"github.com/neogan74/konsul/raftstore/timing"
 )
 
 // Consistency is the guarantee of a read.
@@ -32,7 +35,7 @@ type ReadOptions struct {
 	// At reads the past: the state as of this index. 0 = the newest.
 	At uint64
 	// Timing, if not nil, gets the time that a linearizable read waits.
-	Timing *Timing
+	Timing *timing.Stages
 }
 
 // ReadInfo describes the version that was read.
@@ -54,17 +57,16 @@ type reader struct {
 	removal  *removal
 	logMatch *divergence.LogMatch
 
-	indexes   *indexBatcher
-	commits   *commitNotifier
-	staleness *stalenessMeter
+	indexes   *readindex.Batcher
+	commits   *readindex.Notifier // set when Raft runs
+	staleness *staleness.Meter
 	caughtUp  atomic.Bool // see Readable
 }
 
 func newReader(n *node, leader *leadership, removal *removal, logMatch *divergence.LogMatch) *reader {
 	r := &reader{node: n, leader: leader, removal: removal, logMatch: logMatch}
-	r.indexes = &indexBatcher{fetch: r.fetchIndex, done: n.metrics.round, ctx: n.closing}
-	r.commits = newCommitNotifier(n)
-	r.staleness = newStalenessMeter(n, leader.IsLeader)
+	r.indexes = &readindex.Batcher{Fetch: r.fetchIndex, Done: n.metrics.round}
+	r.staleness = staleness.NewMeter(stalenessSource{leader})
 	return r
 }
 
@@ -95,8 +97,8 @@ func (r *reader) View(ctx context.Context, o ReadOptions) (*mvcc.View, ReadInfo,
 	info.Leader, _, _ = r.Leader()
 	if o.Consistency == Stale {
 		var proven time.Duration
-		info.Staleness, proven = r.staleness.measure()
-		if o.MaxStale > 0 && !isWithin(proven, o.MaxStale) {
+		info.Staleness, proven = r.staleness.Measure()
+		if o.MaxStale > 0 && !staleness.IsWithin(proven, o.MaxStale) {
 			o.Consistency = Linearizable
 			info.Staleness = 0
 		}
@@ -126,14 +128,14 @@ func (r *reader) viewAt(index uint64) (*mvcc.View, error) {
 
 // catchUp waits until this node has applied every write that was acknowledged before the call.
 // These are the first two steps of a linearizable read; see View.
-func (r *reader) catchUp(ctx context.Context, t *Timing) error {
+func (r *reader) catchUp(ctx context.Context, t *timing.Stages) error {
 	begin := time.Now()
 	index, err := r.ReadIndex(ctx)
 	confirmed := time.Since(begin)
 	if err == nil {
 		err = r.waitApplied(ctx, index)
 	}
-	t.add(Timing{stageReadIndex: confirmed, stageApply: time.Since(begin) - confirmed})
+	t.Add(timing.Stages{timing.ReadIndex: confirmed, timing.Apply: time.Since(begin) - confirmed})
 	if err != nil {
 		return err
 	}
@@ -192,15 +194,4 @@ func (r *reader) waitVisible(ctx context.Context, index uint64) error {
 			return nil
 		}
 	}
-}
-
-// KeptUpWithin reports whether this node leads, or has applied all entries that the leader reported
-// as committed at some time within limit. The result is an estimate, because the leader's message
-// may have been delayed.
-func (r *reader) KeptUpWithin(limit time.Duration) bool {
-	if r.isLeading() {
-		return true
-	}
-	estimate, _ := r.staleness.measure()
-	return isWithin(estimate, limit)
 }

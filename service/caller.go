@@ -1,7 +1,7 @@
 package service
 
 import (
-	"github.com/neogan74/konsul/raftstore"
+	"github.com/neogan74/konsul/raftstore/timing"
 	"github.com/neogan74/konsul/service/request"
 )
 
@@ -35,4 +35,4 @@ type (
 )
 
 // SlowRequest is the duration from which a request is logged with its Caller.TimingFields.
-const SlowRequest = raftstore.SlowRequest
+const SlowRequest = timing.SlowRequest

@@ -1,4 +1,4 @@
-package raftstore
+package readindex
 
 import (
 	"context"
@@ -8,27 +8,30 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
+
+func TestMain(m *testing.M) { testkit.Main(m) }
 
 // Readers that arrive while an index is fetched share the next one, which was fetched after their
 // call. One who gives up does not end the others' request.
 func TestReadersShareAnIndex(t *testing.T) {
 	bubble.Serial(t, func(t *testing.T) {
 		var fetched atomic.Uint64
-		served := map[int]int{} // batches by their number of readers; done is called by one goroutine
-		b := &indexBatcher{
-			fetch: func(context.Context) (uint64, error) {
+		served := map[int]int{} // batches by their number of readers; Done is called by one goroutine
+		b := &Batcher{
+			Fetch: func() (uint64, error) {
 				index := fetched.Add(1)
 				time.Sleep(time.Second)
 				return index, nil
 			},
-			done: func(readers int, took time.Duration, err error) { served[readers]++ },
+			Done: func(readers int, took time.Duration, err error) { served[readers]++ },
 		}
 		var all sync.WaitGroup
 		read := func(ctx context.Context, want uint64) {
 			all.Go(func() {
-				if index, err := b.wait(ctx); ctx.Err() == nil && (err != nil || index != want) {
+				if index, err := b.Wait(ctx); ctx.Err() == nil && (err != nil || index != want) {
 					t.Errorf("index %d, %v, want %d", index, err, want)
 				}
 			})
@@ -42,24 +45,24 @@ func TestReadersShareAnIndex(t *testing.T) {
 			read(t.Context(), 2)
 		}
 		synctest.Wait()
-		if !b.busy() {
+		if !b.Busy() {
 			t.Error("not busy with readers that wait")
 		}
 		all.Wait()
 		synctest.Wait()
-		if b.busy() || served[1] != 1 || served[11] != 1 || len(served) != 2 {
-			t.Errorf("busy %v, batches by readers %v", b.busy(), served)
+		if b.Busy() || served[1] != 1 || served[11] != 1 || len(served) != 2 {
+			t.Errorf("busy %v, batches by readers %v", b.Busy(), served)
 		}
 	})
 }
 
 func TestAReaderLeavesASlowBatch(t *testing.T) {
 	bubble.Serial(t, func(t *testing.T) {
-		b := &indexBatcher{running: true} // an earlier batch never ends
+		b := &Batcher{running: true} // an earlier batch never ends
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
 		begin := time.Now()
-		_, err := b.wait(ctx)
+		_, err := b.Wait(ctx)
 		if err == nil || time.Since(begin) > 0 {
 			t.Errorf("error %v after %v", err, time.Since(begin))
 		}

@@ -1,4 +1,7 @@
-package raftstore
+// Package readindex carries read indexes to the readers of a node. A Batcher lets readers share a
+// request, a Response is the leader's message, and a Notifier passes its index to a follower's Raft.
+// Package raftstore decides which index is safe; see its readindex.go.
+package readindex
 
 import (
 	"context"
@@ -6,15 +9,14 @@ import (
 	"time"
 )
 
-// indexBatcher lets any number of readers share one request for a read index. Readers that arrive
+// Batcher lets any number of readers share one request for a read index. Readers that arrive
 // during a request wait for the next one. They must not use the request in progress, because its
 // index may lack a write that was acknowledged just before they arrived.
-type indexBatcher struct {
-	// fetch returns a read index.
-	fetch func(ctx context.Context) (uint64, error)
-	// done is called with the number of readers that a batch had and its duration.
-	done func(readers int, took time.Duration, err error)
-	ctx  context.Context // ends when the node accepts no new work
+type Batcher struct {
+	// Fetch returns a read index.
+	Fetch func() (uint64, error)
+	// Done is called with the number of readers that a batch had and its duration.
+	Done func(readers int, took time.Duration, err error)
 
 	mu      sync.Mutex
 	next    *indexBatch
@@ -30,8 +32,8 @@ type indexBatch struct {
 	err   error
 }
 
-// wait returns a read index that was fetched after the call.
-func (b *indexBatcher) wait(ctx context.Context) (uint64, error) {
+// Wait returns a read index that was fetched after the call.
+func (b *Batcher) Wait(ctx context.Context) (uint64, error) {
 	batch := b.join()
 	select {
 	case <-batch.ended:
@@ -42,7 +44,7 @@ func (b *indexBatcher) wait(ctx context.Context) (uint64, error) {
 }
 
 // join adds a reader to the next batch.
-func (b *indexBatcher) join() *indexBatch {
+func (b *Batcher) join() *indexBatch {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.next == nil {
@@ -57,7 +59,7 @@ func (b *indexBatcher) join() *indexBatch {
 }
 
 // run fetches indexes until no reader waits.
-func (b *indexBatcher) run() {
+func (b *Batcher) run() {
 	for {
 		b.mu.Lock()
 		batch := b.next
@@ -69,14 +71,14 @@ func (b *indexBatcher) run() {
 		}
 		b.mu.Unlock()
 		start := time.Now()
-		batch.index, batch.err = b.fetch(b.ctx)
-		b.done(batch.readers, time.Since(start), batch.err)
+		batch.index, batch.err = b.Fetch()
+		b.Done(batch.readers, time.Since(start), batch.err)
 		close(batch.ended)
 	}
 }
 
-// busy reports whether a reader waits.
-func (b *indexBatcher) busy() bool {
+// Busy reports whether a reader waits.
+func (b *Batcher) Busy() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.running
