@@ -19,6 +19,19 @@ import (
 	"github.com/neogan74/konsul/raftstore/timing"
 )
 
+// writer makes writes. It proposes them if this node leads, and otherwise forwards them.
+type writer struct {
+	*node
+	leader    *leadership
+	queue     *proposalQueue
+	candidacy *candidacy
+	guard     *diskGuard
+	removal   *removal
+	reader    *reader
+
+	forwarding *fair.Pool // of maxForwardedBytes
+}
+
 // Apply makes a write: it appends a command to the Raft log and returns the command's result. It
 // works on any node, because a follower forwards the command to the leader. It waits at most
 // Config.ElectionWait for a leader.
@@ -39,45 +52,38 @@ import (
 //   - After ErrOutcomeUnknown, the command may have been applied, or may still be.
 //   - After mvcc.CompactedError, the command was applied earlier under the same idempotency key,
 //     and the history no longer has the values of its result.
-func (s *Store) Apply(ctx context.Context, p Proposal) (*command.Result, error) {
+func (w *writer) Apply(ctx context.Context, p Proposal) (*command.Result, error) {
 	m := p.Command
 	t := command.TypeOf(m)
 	if err := command.Validate(t, m); err != nil {
 		return nil, err
 	}
-	if err := command.CheckFormat(t, m, s.Format()); err != nil {
+	if err := command.CheckFormat(t, m, w.Format()); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrNotReady, err)
 	}
-	data, err := p.encode(t, s.cfg.RegistryQuota)
+	data, err := p.encode(t, w.cfg.RegistryQuota)
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := s.withDeadline(ctx)
+	ctx, cancel := w.withDeadline(ctx)
 	defer cancel()
-	res, err := s.applyAnywhere(ctx, &p, data)
+	res, err := w.applyAnywhere(ctx, &p, data)
 	if err == nil && res.More {
-		res, err = s.applyRest(ctx, &p, res)
+		res, err = w.applyRest(ctx, &p, res)
 	}
-	s.metrics.proposed(err)
+	w.metrics.proposed(err)
 	if err == nil && res.WithoutValues {
-		if err := s.readAgain(ctx, m, res); err != nil {
+		if err := w.readAgain(ctx, m, res); err != nil {
 			return nil, err
 		}
 	}
 	if txn, ok := m.(*command.Txn); ok && err == nil {
-		if err := s.fsm.CountDeleted(ctx, txn, res); err != nil {
+		if err := w.fsm.CountDeleted(ctx, txn, res); err != nil {
 			return nil, Unknown(fmt.Errorf("entry %d took effect, "+
 				"but the number of keys that it deleted cannot be read on this node: %w", res.Index, err))
 		}
 	}
 	return res, err
-}
-
-// RegistryUsage returns the cost of the registry in the state that readers see, or 0 if the engine
-// cannot be read, and Config.RegistryQuota.
-func (s *Store) RegistryUsage() (used, quota uint64) {
-	bytes, _ := s.db.RegistryBytes()
-	return uint64(bytes), s.cfg.RegistryQuota
 }
 
 // maxPause bounds the pause between the entries of one command.
@@ -87,7 +93,7 @@ const maxPause = 100 * time.Millisecond
 // returns the sum of the results. It pauses as long as an entry takes, so that other entries are
 // applied in between. After an error the command is applied in part, and the caller must repeat it.
 // Only the end of a session completes without that.
-func (s *Store) applyRest(ctx context.Context, p *Proposal, first *command.Result) (*command.Result, error) {
+func (w *writer) applyRest(ctx context.Context, p *Proposal, first *command.Result) (*command.Result, error) {
 	m := p.Command
 	if all, ok := m.(*command.ServiceDelete); ok {
 		// A retry under the same idempotency key must not remove instances that were registered
@@ -106,7 +112,7 @@ func (s *Store) applyRest(ctx context.Context, p *Proposal, first *command.Resul
 			return nil, Unknown(fmt.Errorf("the command was applied in part: %w", err))
 		}
 		begin := time.Now()
-		res, err := s.applyAnywhere(ctx, p, data)
+		res, err := w.applyAnywhere(ctx, p, data)
 		pause = min(time.Since(begin), maxPause)
 		switch {
 		case errors.Is(err, ErrOverloaded) && ctx.Err() == nil:
@@ -125,25 +131,25 @@ func (s *Store) applyRest(ctx context.Context, p *Proposal, first *command.Resul
 // applyAnywhere gets data, an encoded entry of p, applied by whichever node leads. It retries
 // during an election, but only after an attempt that was certainly not applied: after an unknown
 // outcome, a retry could apply the command twice.
-func (s *Store) applyAnywhere(ctx context.Context, p *Proposal, data []byte) (*command.Result, error) {
-	deadline := time.Now().Add(s.cfg.ElectionWait)
+func (w *writer) applyAnywhere(ctx context.Context, p *Proposal, data []byte) (*command.Result, error) {
+	deadline := time.Now().Add(w.cfg.ElectionWait)
 	for attempt := 0; ; attempt++ {
-		if err := s.usable(); err != nil {
+		if err := w.usable(); err != nil {
 			return nil, err
 		}
-		if err := s.guard.admit(data); err != nil {
+		if err := w.guard.admit(data); err != nil {
 			return nil, err
 		}
-		changed := s.LeaderChanges()
-		res, err := s.tryApply(ctx, p, data)
+		changed := w.leader.LeaderChanges()
+		res, err := w.tryApply(ctx, p, data)
 		if err == nil || !mayRetry(err) || !time.Now().Before(deadline) {
 			return res, err
 		}
-		if err := s.mayAwaitLeader(); err != nil {
+		if err := w.mayAwaitLeader(); err != nil {
 			return nil, err
 		}
 		begin := time.Now()
-		s.leadership.pause(ctx, changed, attempt)
+		w.leader.pause(ctx, changed, attempt)
 		p.Timing.Add(timing.Stages{timing.Election: time.Since(begin)})
 		if ctx.Err() != nil {
 			return nil, err
@@ -154,11 +160,11 @@ func (s *Store) applyAnywhere(ctx context.Context, p *Proposal, data []byte) (*c
 // mayAwaitLeader returns ErrNotReady if a write should go to another node instead of waiting here
 // for an election. A stalled node cannot store the next leader's term, and the fault that has just
 // ended a leadership may also block forwarding.
-func (s *Store) mayAwaitLeader() error {
-	if s.justSteppedDown() {
+func (w *writer) mayAwaitLeader() error {
+	if w.candidacy.justSteppedDown() {
 		return fmt.Errorf("%w: it has stepped down because it committed nothing: use another node", ErrNotReady)
 	}
-	return s.Stalled()
+	return w.Stalled()
 }
 
 // mayRetry reports whether another attempt may find a leader that accepts the command.
@@ -173,37 +179,37 @@ func mayRetry(err error) bool {
 const maxForwardedBytes = 8 << 20
 
 // tryApply makes one attempt. It proposes the entry if this node leads, and otherwise forwards it.
-func (s *Store) tryApply(ctx context.Context, p *Proposal, data []byte) (*command.Result, error) {
-	if s.raft.State() == raft.Leader {
-		return s.propose(ctx, data, p.Tenant, p.Timing)
+func (w *writer) tryApply(ctx context.Context, p *Proposal, data []byte) (*command.Result, error) {
+	if w.raft.State() == raft.Leader {
+		return w.propose(ctx, data, p.Tenant, p.Timing)
 	}
 	if len(data) > smallProposal {
 		reservation := &fair.Reservation{Tenant: p.Tenant, Size: int64(len(data))}
-		if err := s.forwarding.Wait(ctx, reservation); err != nil {
+		if err := w.forwarding.Wait(ctx, reservation); err != nil {
 			return nil, errWaitedTooLong(ctx)
 		}
-		defer s.forwarding.Release(reservation)
+		defer w.forwarding.Release(reservation)
 	}
-	id, addr, ok := s.Leader()
-	if !ok || id == s.id.NodeID() {
+	id, addr, ok := w.Leader()
+	if !ok || id == w.id.NodeID() {
 		return nil, ErrNoLeader
 	}
-	return s.forward(ctx, id, addr, p, data)
+	return w.forward(ctx, id, addr, p, data)
 }
 
 // forward sends an entry to the leader, which proposes it (handleApply). It stops waiting for the
 // response soon after another node has become the leader.
-func (s *Store) forward(ctx context.Context, id, addr string, p *Proposal, data []byte) (*command.Result, error) {
+func (w *writer) forward(ctx context.Context, id, addr string, p *Proposal, data []byte) (*command.Result, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	stop := s.leadership.afterChange(addr, cancel)
+	stop := w.leader.afterChange(addr, cancel)
 	defer stop()
 	begin := time.Now()
-	b, err := s.client.Call(peer.WithOrigin(ctx, p.Tenant, p.RequestID), id, addr, methodApply, data)
+	b, err := w.client.Call(peer.WithOrigin(ctx, p.Tenant, p.RequestID), id, addr, methodApply, data)
 	stages, b := timing.CutResponse(b, time.Since(begin))
 	p.Timing.Add(stages)
 	if err != nil {
-		return nil, s.remoteApply(addr, err)
+		return nil, w.remoteApply(addr, err)
 	}
 	res := new(command.Result)
 	if err := proto.Unmarshal(b, res); err != nil {
@@ -215,13 +221,13 @@ func (s *Store) forward(ctx context.Context, id, addr string, p *Proposal, data 
 // remoteApply converts the error of a forwarded command. The command was not applied only if the
 // leader says so, or if the request was never sent. After any other failure, such as a broken
 // connection, the leader may have proposed it.
-func (s *Store) remoteApply(addr string, err error) error {
+func (w *writer) remoteApply(addr string, err error) error {
 	var remote *peer.Error
 	switch {
 	case errors.As(err, &remote):
 		err = status.Decode(remote)
 		if errors.Is(err, ErrNotMember) {
-			s.removal.refused()
+			w.removal.refused()
 		}
 		return err
 	case errors.Is(err, peer.ErrNotSent):
@@ -232,34 +238,34 @@ func (s *Store) remoteApply(addr string, err error) error {
 
 // propose queues an entry for Raft, on the leader, and waits until it is committed and applied.
 // stages may be nil.
-func (s *Store) propose(ctx context.Context, data []byte, tenant fair.Tenant, stages *timing.Stages) (*command.Result, error) {
+func (w *writer) propose(ctx context.Context, data []byte, tenant fair.Tenant, stages *timing.Stages) (*command.Result, error) {
 	p := &proposal{data: data, tenant: tenant, done: make(chan struct{})}
-	if err := s.admitProposal(p); err != nil {
+	if err := w.admitProposal(p); err != nil {
 		return nil, err
 	}
-	s.queue.put(p)
-	return s.queue.wait(ctx, p, stages)
+	w.queue.put(p)
+	return w.queue.wait(ctx, p, stages)
 }
 
 // admitProposal takes a slot of the proposal queue for p, on the leader.
-func (s *Store) admitProposal(p *proposal) error {
-	if err := s.guard.admit(p.data); err != nil {
+func (w *writer) admitProposal(p *proposal) error {
+	if err := w.guard.admit(p.data); err != nil {
 		return err
 	}
-	if !s.isLeading() {
+	if !w.isLeading() {
 		return ErrNotLeader
 	}
-	if restore.Pending(s.fsm, s.raft) {
+	if restore.Pending(w.fsm, w.raft) {
 		return fmt.Errorf("%w: a restore is being completed", ErrNotReady)
 	}
-	reserved := s.queue.reserve(p)
+	reserved := w.queue.reserve(p)
 	if !reserved {
 		return errQueueFull
 	}
 	// Checked after admission: Shutdown first refuses new work and then waits for admitted
 	// proposals, because raft drops its queue when it stops.
-	if err := s.usable(); err != nil {
-		s.queue.slots.release(int64(len(p.data)))
+	if err := w.usable(); err != nil {
+		w.queue.slots.release(int64(len(p.data)))
 		return err
 	}
 	return nil

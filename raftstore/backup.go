@@ -16,51 +16,58 @@ import (
 // BackupOptions select the content of a backup.
 type BackupOptions = backup.Options
 
+// backupSource implements backup.Node.
+type backupSource struct {
+	*node
+	reader *reader
+	writer *writer
+}
+
 // Backup streams this node's state to w, in the format of package snapshot. It holds exactly
 // the entries up to the index in its header, among them every write that was acknowledged
 // before the call (unless o.Stale). Writes continue, and a full backup is throttled in their
 // favor. Errors: those of View; mvcc.CompactedError if the history does not reach back
 // to Since. These are returned before anything is written to w.
-func (s *Store) Backup(ctx context.Context, w io.Writer, o BackupOptions) (snapshot.Header, snapshot.Footer, error) {
-	if err := s.beginBackup(ctx, o); err != nil {
+func (b *backupSource) Backup(ctx context.Context, w io.Writer, o BackupOptions) (snapshot.Header, snapshot.Footer, error) {
+	if err := b.beginBackup(ctx, o); err != nil {
 		return snapshot.Header{}, snapshot.Footer{}, err
 	}
 	if o.Since == 0 { // an increment is short, and each pause adds to the writes that can be lost
-		w = &pacer{ctx: ctx, w: w, applied: s.db.Published}
+		w = &pacer{ctx: ctx, w: w, applied: b.db.Published}
 	}
-	h, footer, err := s.fsm.Backup(ctx, w, o.Since, o.Begin)
+	h, footer, err := b.fsm.Backup(ctx, w, o.Since, o.Begin)
 	if err == nil && o.Since == 0 && !o.Continuous {
-		s.proposeMarker(ctx, &command.BackupMarker{Full: h.Index})
+		b.proposeMarker(ctx, &command.BackupMarker{Full: h.Index})
 	}
 	return h, footer, err
 }
 
 // beginBackup checks that a backup is possible, and gives the state a new marker.
-func (s *Store) beginBackup(ctx context.Context, o BackupOptions) error {
-	if err := s.awaitBackupState(ctx, o.Stale); err != nil {
+func (b *backupSource) beginBackup(ctx context.Context, o BackupOptions) error {
+	if err := b.awaitBackupState(ctx, o.Stale); err != nil {
 		return err
 	}
-	if err := s.fsm.CheckSince(o.Since, s.db.Published()); err != nil {
+	if err := b.fsm.CheckSince(o.Since, b.db.Published()); err != nil {
 		return err
 	}
 	if o.Stale { // it must not wait for a leader, so it keeps the marker that the state has
 		return nil
 	}
-	s.proposeMarker(ctx, &command.BackupMarker{Random: rand.Uint32()})
-	return s.awaitBackupState(ctx, false) // a follower may not have applied the marker yet
+	b.proposeMarker(ctx, &command.BackupMarker{Random: rand.Uint32()})
+	return b.awaitBackupState(ctx, false) // a follower may not have applied the marker yet
 }
 
 // BackupAt implements backup.Node.
-func (s *Store) BackupAt(ctx context.Context, w io.Writer, h snapshot.Header) error {
-	if err := s.Readable(); err != nil {
+func (b *backupSource) BackupAt(ctx context.Context, w io.Writer, h snapshot.Header) error {
+	if err := b.reader.Readable(); err != nil {
 		return err
 	}
-	return s.fsm.BackupAt(ctx, &pacer{ctx: ctx, w: w, applied: s.db.Published}, h)
+	return b.fsm.BackupAt(ctx, &pacer{ctx: ctx, w: w, applied: b.db.Published}, h)
 }
 
 // Hold implements backup.Node.
-func (s *Store) Hold() (release func(), err error) {
-	view, err := s.db.View()
+func (b *backupSource) Hold() (release func(), err error) {
+	view, err := b.db.View()
 	if err != nil {
 		return nil, err
 	}
@@ -68,12 +75,12 @@ func (s *Store) Hold() (release func(), err error) {
 }
 
 // BackupPosition implements backup.Node. Errors: those of View.
-func (s *Store) BackupPosition(ctx context.Context, stale bool) (backup.Position, error) {
-	if err := s.awaitBackupState(ctx, stale); err != nil {
+func (b *backupSource) BackupPosition(ctx context.Context, stale bool) (backup.Position, error) {
+	if err := b.awaitBackupState(ctx, stale); err != nil {
 		return backup.Position{}, err
 	}
-	changed := s.fsm.LastChange()
-	view, err := s.db.View()
+	changed := b.fsm.LastChange()
+	view, err := b.db.View()
 	if err != nil {
 		return backup.Position{}, err
 	}
@@ -83,59 +90,59 @@ func (s *Store) BackupPosition(ctx context.Context, stale bool) (backup.Position
 		return backup.Position{}, err
 	}
 	return backup.Position{
-		Cluster: s.fsm.ClusterID(), Timeline: backups.Timeline, Marker: snapshot.Marker(backups.Marker),
-		Changed: changed, Oldest: s.db.OldestSince(), Dropped: s.db.History().LastDrop(), Index: view.Index(),
+		Cluster: b.fsm.ClusterID(), Timeline: backups.Timeline, Marker: snapshot.Marker(backups.Marker),
+		Changed: changed, Oldest: b.db.OldestSince(), Dropped: b.db.History().LastDrop(), Index: view.Index(),
 	}, nil
 }
 
 // awaitBackupState returns when this node has a state that may be saved. Unless stale is set, the
 // state has every write that was acknowledged before the call.
-func (s *Store) awaitBackupState(ctx context.Context, stale bool) error {
-	if err := s.usable(); err != nil {
+func (b *backupSource) awaitBackupState(ctx context.Context, stale bool) error {
+	if err := b.usable(); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, s.cfg.RequestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, b.cfg.RequestTimeout)
 	defer cancel()
 	if !stale {
-		if err := s.catchUp(ctx, nil); err != nil {
+		if err := b.reader.catchUp(ctx, nil); err != nil {
 			return err
 		}
 	}
-	if err := s.Readable(); err != nil {
+	if err := b.reader.Readable(); err != nil {
 		return err
 	}
-	return s.recordClusterID(ctx)
+	return b.recordClusterID(ctx)
 }
 
 // recordClusterID makes sure that the state has the id of the cluster, which every backup must
 // name. The first leader records the id soon after its election, but a backup can come sooner.
-func (s *Store) recordClusterID(ctx context.Context) error {
-	if s.fsm.ClusterID() != "" {
+func (b *backupSource) recordClusterID(ctx context.Context) error {
+	if b.fsm.ClusterID() != "" {
 		return nil
 	}
-	_, err := s.Apply(ctx, Own("new cluster", &command.ClusterInit{ClusterId: s.ClusterID()}))
+	_, err := b.writer.Apply(ctx, Own("new cluster", &command.ClusterInit{ClusterId: b.ClusterID()}))
 	if err != nil {
 		return fmt.Errorf("%w: the new cluster has not recorded its id yet (%s); try again", ErrNotReady, err.Error())
 	}
-	return s.catchUp(ctx, nil)
+	return b.reader.catchUp(ctx, nil)
 }
 
 // BackupMarkerAt implements backup.Node.
-func (s *Store) BackupMarkerAt(index uint64) (snapshot.Marker, error) {
-	marker, _, err := s.fsm.MarkerAt(index)
+func (b *backupSource) BackupMarkerAt(index uint64) (snapshot.Marker, error) {
+	marker, _, err := b.fsm.MarkerAt(index)
 	return marker, err
 }
 
 // BeginTimeline implements backup.Node. Errors: those of Apply.
-func (s *Store) BeginTimeline(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, s.cfg.RequestTimeout)
+func (b *backupSource) BeginTimeline(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, b.cfg.RequestTimeout)
 	defer cancel()
 	marker := &command.BackupMarker{Random: rand.Uint32(), Timeline: max(rand.Uint32(), 1)}
-	_, err := s.Apply(ctx, Own("backup", marker))
+	_, err := b.writer.Apply(ctx, Own("backup", marker))
 	if err != nil {
 		return err
 	}
-	return s.catchUp(ctx, nil)
+	return b.reader.catchUp(ctx, nil)
 }
 
 // markerTimeout bounds the wait for a leader that accepts the marker.
@@ -143,14 +150,14 @@ const markerTimeout = 2 * time.Second
 
 // proposeMarker records the beginning or the end of a backup in the log. If it fails the backup is
 // still good, but it has the previous marker.
-func (s *Store) proposeMarker(ctx context.Context, m *command.BackupMarker) {
-	if _, _, known := s.Leader(); !known {
+func (b *backupSource) proposeMarker(ctx context.Context, m *command.BackupMarker) {
+	if _, _, known := b.Leader(); !known {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, markerTimeout)
 	defer cancel()
-	if _, err := s.Apply(ctx, Own("backup", m)); err != nil {
-		s.log.Warn("cannot record a backup in the log; the backup itself is not affected", "error", err)
+	if _, err := b.writer.Apply(ctx, Own("backup", m)); err != nil {
+		b.log.Warn("cannot record a backup in the log; the backup itself is not affected", "error", err)
 	}
 }
 

@@ -94,7 +94,7 @@ func TestACheckpointHasTheCountsOfItsIndex(t *testing.T) {
 		n.Stop()
 		n.Start()
 		c.Leader().MustPut("new", "v")
-		if h, _, err := n.Store.Backup(t.Context(), io.Discard, raftstore.BackupOptions{}); err != nil || h.Keys != 1 {
+		if h, _, err := n.Store.Backups().Backup(t.Context(), io.Discard, raftstore.BackupOptions{}); err != nil || h.Keys != 1 {
 			t.Errorf("the header of a backup has %d keys, want 1: %v", h.Keys, err)
 		}
 	})

@@ -61,7 +61,7 @@ func requireDiverged(t *testing.T, c *raftstoretest.Cluster, n *raftstoretest.No
 	_, read := n.Get("primary", raftstore.ReadOptions{})
 	_, stale := n.Get("primary", raftstore.ReadOptions{Consistency: raftstore.Stale})
 	_, write := n.Put("primary", "x")
-	_, _, backup := n.Store.Backup(t.Context(), io.Discard, raftstore.BackupOptions{Stale: true})
+	_, _, backup := n.Store.Backups().Backup(t.Context(), io.Discard, raftstore.BackupOptions{Stale: true})
 	_, watch := n.Store.FSM().Subscribe(fsm.Filter{Services: true}, n.Store.AppliedIndex())
 	for i, err := range []error{read, stale, write, backup, watch} {
 		require.ErrorIs(t, err, raftstore.ErrDiverged, "request %d", i)

@@ -83,7 +83,7 @@ func (s *Store) leadAlone() error {
 	if s.disk.BelowMinimum() {
 		return nil // reads and deletions need nothing more, and a later start does the rest
 	}
-	if err := s.recordClusterID(ctx); err != nil {
+	if err := s.backups.recordClusterID(ctx); err != nil {
 		return err
 	}
 	if s.Format() == logformat.Newest {

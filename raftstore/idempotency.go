@@ -15,14 +15,14 @@ import (
 
 // readAgain completes the result for a repeated idempotency key with the values that the first
 // result had. They are not stored with it, but they are in the history.
-func (s *Store) readAgain(ctx context.Context, m proto.Message, res *command.Result) error {
+func (w *writer) readAgain(ctx context.Context, m proto.Message, res *command.Result) error {
 	txn, ok := m.(*command.Txn)
 	if !ok {
 		return fmt.Errorf("%w: the result of %T lacks values", ErrOutcomeUnknown, m)
 	}
-	err := s.waitApplied(ctx, res.Index)
+	err := w.reader.waitApplied(ctx, res.Index)
 	if err == nil {
-		err = s.readValues(txn.Branch(res), res)
+		err = w.readValues(txn.Branch(res), res)
 	}
 	var compacted *mvcc.CompactedError
 	switch {
@@ -39,8 +39,8 @@ func (s *Store) readAgain(ctx context.Context, m proto.Message, res *command.Res
 
 // readValues reads the values that the GETs of an applied transaction returned. Each comes from an
 // earlier operation of the transaction, or else from the state before it.
-func (s *Store) readValues(ops []*command.Op, res *command.Result) error {
-	view, err := s.db.ViewAt(res.Index - 1)
+func (w *writer) readValues(ops []*command.Op, res *command.Result) error {
+	view, err := w.db.ViewAt(res.Index - 1)
 	if err != nil {
 		return err
 	}

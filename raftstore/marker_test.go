@@ -42,15 +42,15 @@ func TestHoldKeepsTheStateOfABackup(t *testing.T) {
 	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		n := raftstoretest.New(t, 1, noWatermarkDelay).Leader()
-		release, err := n.Store.Hold()
+		release, err := n.Store.Backups().Hold()
 		require.NoError(t, err)
 		h := raftstoretest.Save(t, n, 0).Header
 		n.MustPut("a", "1")
 		require.NoError(t, n.Store.Checkpoint())
-		require.NoError(t, n.Store.BackupAt(t.Context(), io.Discard, h))
+		require.NoError(t, n.Store.Backups().BackupAt(t.Context(), io.Discard, h))
 		release()
 		raiseWatermark(t, n, n.MustPut("a", "2"))
-		require.ErrorIs(t, n.Store.BackupAt(t.Context(), io.Discard, h), mvcc.ErrCompacted)
+		require.ErrorIs(t, n.Store.Backups().BackupAt(t.Context(), io.Discard, h), mvcc.ErrCompacted)
 	})
 }
 
@@ -61,11 +61,11 @@ func TestAnIncrementOfACopyIsRefused(t *testing.T) {
 		for i := range 2 {
 			n := raftstoretest.New(t, 1).Leader()
 			var err error
-			fulls[i], _, err = n.Store.Backup(t.Context(), io.Discard, raftstore.BackupOptions{})
+			fulls[i], _, err = n.Store.Backups().Backup(t.Context(), io.Discard, raftstore.BackupOptions{})
 			require.NoError(t, err)
 			require.Equal(t, raftstoretest.ClusterID, fulls[i].ClusterID,
 				"a backup before the leader has recorded the id")
-			increments[i], _, err = n.Store.Backup(t.Context(), io.Discard,
+			increments[i], _, err = n.Store.Backups().Backup(t.Context(), io.Discard,
 				raftstore.BackupOptions{Since: fulls[i].Index})
 			require.NoError(t, err)
 		}
@@ -112,7 +112,7 @@ func TestAnIncrementFromTheHistoryRestoresDeletions(t *testing.T) {
 		var merged, direct bytes.Buffer
 		_, err = snapshot.Copy(&merged, chain)
 		require.NoError(t, err)
-		require.NoError(t, n.Store.BackupAt(t.Context(), &direct, chain.Header()))
+		require.NoError(t, n.Store.Backups().BackupAt(t.Context(), &direct, chain.Header()))
 		require.Equal(t, fsmtest.ReadFile(t, direct.Bytes()), fsmtest.ReadFile(t, merged.Bytes()))
 
 		want := raftstoretest.Contents(t, n)

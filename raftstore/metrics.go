@@ -216,3 +216,10 @@ func (c *stateCollector) Collect(ch chan<- prometheus.Metric) {
 		}
 	}
 }
+
+// RegistryUsage returns the cost of the registry in the state that readers see, or 0 if the engine
+// cannot be read, and Config.RegistryQuota.
+func (s *Store) RegistryUsage() (used, quota uint64) {
+	bytes, _ := s.db.RegistryBytes()
+	return uint64(bytes), s.cfg.RegistryQuota
+}

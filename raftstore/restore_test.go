@@ -100,7 +100,7 @@ func TestRestoreIntoTheSameCluster(t *testing.T) {
 func tryBackup(t *testing.T, n *raftstoretest.Node, since uint64) (snapshot.Header, error) {
 	t.Helper()
 	var b bytes.Buffer
-	h, _, err := n.Store.Backup(t.Context(), &b, raftstore.BackupOptions{Since: since})
+	h, _, err := n.Store.Backups().Backup(t.Context(), &b, raftstore.BackupOptions{Since: since})
 	return h, err
 }
 

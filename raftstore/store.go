@@ -10,9 +10,8 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"golang.org/x/sync/semaphore"
-
 	"github.com/neogan74/konsul/fsm"
+	"github.com/neogan74/konsul/internal/backup"
 	"github.com/neogan74/konsul/internal/clock/mono"
 	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/peer"
@@ -28,11 +27,14 @@ import (
 // Its parts own state, and makeParts connects them. A part with exported methods is embedded, so
 // they are methods of the Store.
 type Store struct {
-	*node       // node.go: Raft and its stores; the node's identity and state
-	*leadership // leader.go, transfer.go: IsLeader, Transfer
-	*candidacy  // campaign.go: SetDuplicateID
-	*reader     // view.go, readindex.go, readable.go: View, ReadIndex, Readable
-	*syncer     // sync.go: Sync
+	*node        // node.go: Raft and its stores; the node's identity and state
+	*leadership  // leader.go, transfer.go: IsLeader, Transfer
+	*candidacy   // campaign.go: SetDuplicateID
+	*reader      // view.go, readindex.go, readable.go: View, ReadIndex, Readable
+	*writer      // apply.go, idempotency.go: Apply
+	*compactor   // compact.go, purge.go: Compact, CollectGarbage, DropHistory
+	*historyCopy // history.go: HistoryReady
+	*syncer      // sync.go: Sync
 
 	queue    *proposalQueue
 	progress *progressWatch
@@ -41,18 +43,14 @@ type Store struct {
 	machine  *stateMachine
 	schedule *snapstore.Schedule
 	restorer *restore.Restorer
+	backups  *backupSource
 	locks    *fsm.LockQueue
 
-	forwarding *fair.Pool // of maxForwardedBytes
 	contenders *fair.Pool // of maxContenderBytes
 
 	repair     *repair
 	logMatch   *divergence.LogMatch
 	comparison *divergence.Comparison
-
-	compacting *semaphore.Weighted // held during a compaction
-	purging    *semaphore.Weighted // held during a purge
-	purged     atomic.Uint64       // the index of the last drop that was purged
 
 	aclPrepared chan struct{} // closed when prepareACL has returned
 
@@ -70,6 +68,9 @@ type Store struct {
 
 // PeerServer registers methods (ids from 100 on) that other packages offer to the other nodes.
 func (s *Store) PeerServer() *peer.Server { return s.server }
+
+// Backups is the source of this node's backups.
+func (s *Store) Backups() backup.Node { return s.backups }
 
 // TakePeer serves a connection of another node that the API has accepted; see peer.Listener.Take.
 func (s *Store) TakePeer(conn net.Conn) {

@@ -3,6 +3,7 @@ package service
 import (
 	"context"
 	"errors"
+	"io"
 
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/internal/persistence/history"
@@ -10,6 +11,7 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/store"
 	registrystate "github.com/neogan74/konsul/internal/registry"
 	"github.com/neogan74/konsul/internal/security/acl"
+	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/service/admin"
 	"github.com/neogan74/konsul/service/apierror"
@@ -97,6 +99,12 @@ func (n storeNode) ACL() (*acl.State, <-chan struct{}) { return n.FSM().ACL() }
 func (n storeNode) StaleACL() *acl.State { return n.FSM().StaleACL() }
 
 func (n storeNode) RestoreIndex() uint64 { return n.FSM().RestoreIndex() }
+
+func (n storeNode) Backup(
+	ctx context.Context, w io.Writer, o raftstore.BackupOptions,
+) (snapshot.Header, snapshot.Footer, error) {
+	return n.Backups().Backup(ctx, w, o)
+}
 
 func (n storeNode) CollectGarbage(ctx context.Context) (mvcc.Maintained, error) {
 	return n.Store.CollectGarbage(ctx)

@@ -7,7 +7,7 @@ import (
 	"github.com/neogan74/konsul/internal/snapshot"
 )
 
-// Node is the member of a cluster whose state a Schedule saves. *raftstore.Store implements it.
+// Node is the member of a cluster whose state a Schedule saves; see raftstore.Store.Backups.
 type Node interface {
 	// BackupPosition describes the newest state. Unless stale is set, it first waits until the node
 	// has every write that was acknowledged before the call.

@@ -27,7 +27,7 @@ func (e *Engine) Backup(path string) error {
 	dir.SetSpaceCheck(e.store.Disk().CheckBackup)
 	_, err = dir.Save(func(w io.Writer) (snapshot.Header, snapshot.Footer, error) {
 		// An embedded store is never stale (see read), and needs no marker for increments.
-		return e.store.Backup(e.opts.Context, w, raftstore.BackupOptions{Stale: e.embedded})
+		return e.store.Backups().Backup(e.opts.Context, w, raftstore.BackupOptions{Stale: e.embedded})
 	}, as)
 	return e.convert(err)
 }

@@ -70,7 +70,7 @@ func TestIndexesGrowOverRestoresAndRecoveries(t *testing.T) {
 			require.ErrorIs(t, err, mvcc.ErrCompacted, "%s: a watch", how)
 			_, err = n.Store.DB().ViewAt(lost)
 			require.ErrorIs(t, err, mvcc.ErrCompacted, "%s: a read of the past", how)
-			_, _, err = n.Store.Backup(t.Context(), io.Discard, raftstore.BackupOptions{Since: lost})
+			_, _, err = n.Store.Backups().Backup(t.Context(), io.Discard, raftstore.BackupOptions{Since: lost})
 			require.ErrorIs(t, err, mvcc.ErrCompacted, "%s: an increment", how)
 			require.NoError(t, n.Store.FSM().WaitChange(testkit.Context(t), lost, fsm.Filter{Key: []byte("lost")}), how)
 		}

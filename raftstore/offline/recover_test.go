@@ -113,7 +113,7 @@ func TestIndexesDoNotComeBackAfterARecovery(t *testing.T) {
 		lost := r.Index + 1000
 		for _, since := range []uint64{r.Index - 1, r.Index, lost} {
 			var compacted *mvcc.CompactedError
-			if _, _, err := n.Store.Backup(t.Context(), io.Discard, raftstore.BackupOptions{Since: since}); !errors.As(err, &compacted) {
+			if _, _, err := n.Store.Backups().Backup(t.Context(), io.Discard, raftstore.BackupOptions{Since: since}); !errors.As(err, &compacted) {
 				t.Errorf("an increment since %d: %v", since, err)
 			}
 			if _, err := n.Store.FSM().Subscribe(fsm.Filter{}, since); !errors.As(err, &compacted) {
@@ -122,7 +122,7 @@ func TestIndexesDoNotComeBackAfterARecovery(t *testing.T) {
 		}
 		for range 2 {
 			n.MustPut("after", "v")
-			h, _, err := n.Store.Backup(t.Context(), io.Discard, raftstore.BackupOptions{})
+			h, _, err := n.Store.Backups().Backup(t.Context(), io.Discard, raftstore.BackupOptions{})
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -27,7 +27,7 @@ func Save(t testing.TB, n *Node, since uint64) Saved {
 	var b bytes.Buffer
 	ctx, cancel := context.WithTimeout(t.Context(), testkit.Timeout)
 	defer cancel()
-	h, _, err := n.Store.Backup(ctx, &b, raftstore.BackupOptions{Since: since})
+	h, _, err := n.Store.Backups().Backup(ctx, &b, raftstore.BackupOptions{Since: since})
 	if err != nil {
 		t.Fatalf("backup since %d on %s: %v", since, n.ID, err)
 	}
