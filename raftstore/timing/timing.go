@@ -1,5 +1,7 @@
 // Package timing measures where a read or a write spends its time, for the log line about a slow
 // request.
+//
+// This package is not meant for other modules: its API may change in any release.
 package timing
 
 import (

@@ -236,7 +236,7 @@ func (p *process) startBackups(store *raftstore.Store, log hclog.Logger) (stop f
 		return func() {}
 	}
 	schedule := &backup.Schedule{
-		Node:      store,
+		Node:      store.Backups(),
 		Store:     w.bucket,
 		Mine:      store.IsLeader,
 		Every:     20 * time.Second,
