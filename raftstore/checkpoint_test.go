@@ -1,6 +1,7 @@
 package raftstore_test
 
 import (
+	"crypto/rand"
 	"fmt"
 	"io"
 	"os"
@@ -8,11 +9,15 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/fsm/fsmtest"
+	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
+	"github.com/neogan74/konsul/raftstore/internal/startup"
 	"github.com/neogan74/konsul/raftstore/raftstoretest"
 )
 
@@ -98,4 +103,62 @@ func TestACheckpointHasTheCountsOfItsIndex(t *testing.T) {
 			t.Errorf("the header of a backup has %d keys, want 1: %v", h.Keys, err)
 		}
 	})
+}
+
+// The engine drops old versions up to the newest snapshot. If that snapshot is lost, and no
+// checkpoint has followed it, the replay starts at a state that the engine no longer has.
+func TestAStartDoesNotReplayBelowTheWatermark(t *testing.T) {
+	testkit.Long(t)
+	t.Parallel()
+	for name, snapshots := range map[string]int{"from the first entry": 1, "from an older snapshot": 2} {
+		bubble.Run(t, name, func(t *testing.T) {
+			n := raftstoretest.New(t, 1, func(_ int, cfg *raftstore.Config) {
+				cfg.History = mvcc.History{NoWatermarkDelay: true}
+				cfg.SnapshotRetention = 2
+			}).Nodes[0]
+			var newest uint64
+			for range snapshots {
+				for i := range 5 {
+					n.MustPut("k", fmt.Sprint(i))
+				}
+				require.NoError(t, n.Store.TakeSnapshot(t.Context()))
+				newest = n.Store.SnapshotIndex()
+			}
+			require.NoError(t, restart(t, n, func(dir string) {
+				remove(t, glob(t, dir, fmt.Sprintf("snapshots/*-%d-*", newest))[0])
+				remove(t, filepath.Join(dir, startup.CheckpointFile))
+			}))
+			require.Equal(t, "4", n.MustGet("k"))
+		})
+	}
+}
+
+// After a restore, checkpoints do not raise the GC watermark until the next snapshot.
+func TestGarbageIsCollectedAfterARestore(t *testing.T) {
+	testkit.Long(t)
+	for name, onRequest := range map[string]bool{"on request": true, "scheduled": false} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				n := raftstoretest.New(t, 1, func(_ int, cfg *raftstore.Config) {
+					cfg.MaintenanceInterval = time.Minute
+					cfg.History.NoWatermarkDelay = true
+				}).Leader()
+				value := make([]byte, 300_000)
+				_, _ = rand.Read(value)
+				n.MustPut("k", string(value))
+				restore(t, n, raftstoretest.Save(t, n, 0))
+				n.MustPut("k", "small")
+				time.Sleep(time.Second) // the history reads the old value
+				if onRequest {
+					_, err := n.Store.CollectGarbage(t.Context())
+					require.NoError(t, err)
+				} else {
+					time.Sleep(12 * time.Minute)
+				}
+				usage, err := n.Store.DB().Usage()
+				require.NoError(t, err)
+				require.Less(t, usage.VLog, int64(len(value)))
+			})
+		})
+	}
 }

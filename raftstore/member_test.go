@@ -4,8 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
+	"strings"
+	"sync"
 	"testing"
 	"time"
+
+	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
@@ -282,6 +287,76 @@ func TestMetrics(t *testing.T) {
 			if !have[name] {
 				t.Errorf("no metric %s", name)
 			}
+		}
+	})
+}
+
+// A removed node that is added again, and gets this by a snapshot, is a member again.
+func TestAddedAgainBySnapshot(t *testing.T) {
+	testkit.Long(t)
+	bubble.Test(t, func(t *testing.T) {
+		c := raftstoretest.New(t, 3, func(_ int, cfg *raftstore.Config) { cfg.TrailingLogs = 2 })
+		lead := c.Leader()
+		out := c.Followers()[0]
+		ctx := testkit.Context(t)
+		addr := out.Store.Addr()
+		if err := lead.Store.RemoveServer(ctx, out.ID); err != nil {
+			t.Fatal(err)
+		}
+		if err := out.Store.MarkRemoved(); err != nil { // as the leader tells it
+			t.Fatal(err)
+		}
+		out.Isolate()
+		if err := lead.Store.AddNonvoter(ctx, out.ID, addr); err != nil {
+			t.Fatal(err)
+		}
+		for range 20 {
+			lead.MustPut("k", strings.Repeat("v", 200_000))
+		}
+		if err := lead.Store.TakeSnapshot(ctx); err != nil {
+			t.Fatal(err)
+		}
+		index := lead.MustPut("k", "w")
+		t.Log("the leader's log begins at", lead.Store.FirstLogIndex(),
+			"the node's ends at", out.Store.Raft().LastIndex())
+		out.Rejoin()
+		testkit.Until(t, "the node to catch up", func() bool { return out.Store.AppliedIndex() >= index })
+		time.Sleep(3 * time.Second)
+		if out.Store.Removed() {
+			t.Error("it has everything, is in the configuration, and says that it was removed")
+		}
+	})
+}
+
+// staleDNS is a network in which some addresses lead to other addresses.
+type staleDNS struct {
+	bubble.Network
+	records sync.Map
+}
+
+func (n *staleDNS) DialContext(ctx context.Context, network, addr string) (net.Conn, error) {
+	if other, ok := n.records.Load(addr); ok {
+		addr = other.(string)
+	}
+	return n.Network.DialContext(ctx, network, addr)
+}
+
+// For one follower, the leader's address leads to the other follower, and then to itself.
+func TestAConnectionToTheWrongNodeIsNotKept(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		var dns [3]staleDNS
+		c := raftstoretest.New(t, 3, func(i int, cfg *raftstore.Config) { cfg.Network = &dns[i] })
+		n, leader := c.Nodes[0], c.Nodes[1]
+		c.MoveTo(leader)
+		for _, wrong := range []*raftstoretest.Node{c.Nodes[2], n} {
+			dns[0].records.Store(leader.Store.Addr(), wrong.Store.Addr())
+			n.Isolate() // closes its connections
+			n.Rejoin()
+			require.Error(t, n.Store.Ready(within(t, time.Second)))
+
+			dns[0].records.Clear()
+			n.MustPut("k", wrong.ID)
+			require.Equal(t, wrong.ID, n.MustGet("k"))
 		}
 	})
 }
