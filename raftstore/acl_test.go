@@ -152,7 +152,8 @@ func TestRestoresAndTokens(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := c.Nodes[2].Store.Restore(t.Context(), src, raftstore.RestoreOptions{By: acl.Unrestricted("test"), WithACL: true}); err != nil {
+		withACL := raftstore.RestoreOptions{By: acl.Unrestricted("test"), WithACL: true}
+		if _, err := c.Nodes[2].Store.Restore(t.Context(), src, withACL); err != nil {
 			t.Fatal(err)
 		}
 		for _, n := range c.Nodes {

@@ -238,7 +238,9 @@ func (w *writer) remoteApply(addr string, err error) error {
 
 // propose queues an entry for Raft, on the leader, and waits until it is committed and applied.
 // stages may be nil.
-func (w *writer) propose(ctx context.Context, data []byte, tenant fair.Tenant, stages *timing.Stages) (*command.Result, error) {
+func (w *writer) propose(
+	ctx context.Context, data []byte, tenant fair.Tenant, stages *timing.Stages,
+) (*command.Result, error) {
 	p := &proposal{data: data, tenant: tenant, done: make(chan struct{})}
 	if err := w.admitProposal(p); err != nil {
 		return nil, err

@@ -202,7 +202,8 @@ func TestTheLeaderLogsNothingThatCannotBeApplied(t *testing.T) {
 				t.Errorf("%s: the leader's log has no line with the id of the request", name)
 			}
 		}
-		if _, err := follower.Store.PeerClient().Call(t.Context(), leader.Store.NodeID(), leader.Store.Addr(), apply, put); err != nil {
+		peers := follower.Store.PeerClient()
+		if _, err := peers.Call(t.Context(), leader.Store.NodeID(), leader.Store.Addr(), apply, put); err != nil {
 			t.Errorf("a put: %v", err)
 		}
 		c.CheckEqual()

@@ -28,7 +28,9 @@ type backupSource struct {
 // before the call (unless o.Stale). Writes continue, and a full backup is throttled in their
 // favor. Errors: those of View; mvcc.CompactedError if the history does not reach back
 // to Since. These are returned before anything is written to w.
-func (b *backupSource) Backup(ctx context.Context, w io.Writer, o BackupOptions) (snapshot.Header, snapshot.Footer, error) {
+func (b *backupSource) Backup(
+	ctx context.Context, w io.Writer, o BackupOptions,
+) (snapshot.Header, snapshot.Footer, error) {
 	if err := b.beginBackup(ctx, o); err != nil {
 		return snapshot.Header{}, snapshot.Footer{}, err
 	}

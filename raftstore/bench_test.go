@@ -16,7 +16,11 @@ import (
 // production has the timings and sizes of a real node.
 func production(_ int, c *raftstore.Config) {
 	d := raftstore.Config{}
-	c.Heartbeat, c.Election, c.LeaderLease, c.CommitTimeout, c.SegmentSize = d.Heartbeat, d.Election, d.LeaderLease, d.CommitTimeout, d.SegmentSize
+	c.Heartbeat = d.Heartbeat
+	c.Election = d.Election
+	c.LeaderLease = d.LeaderLease
+	c.CommitTimeout = d.CommitTimeout
+	c.SegmentSize = d.SegmentSize
 	c.Badger = d.Badger
 }
 

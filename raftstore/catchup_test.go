@@ -243,7 +243,8 @@ func TestAFollowerRefusesASnapshotOfNonsense(t *testing.T) {
 			}
 		}
 		for _, command := range fsmtest.Fixture() {
-			if _, err := lead.Store.Apply(t.Context(), raftstore.Proposal{Command: command.Message, By: acl.Unrestricted("test"), IdempotencyKey: command.Key}); err != nil {
+			p := raftstore.Proposal{Command: command.Message, By: acl.Unrestricted("test"), IdempotencyKey: command.Key}
+			if _, err := lead.Store.Apply(t.Context(), p); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -99,7 +99,8 @@ func TestACheckpointHasTheCountsOfItsIndex(t *testing.T) {
 		n.Stop()
 		n.Start()
 		c.Leader().MustPut("new", "v")
-		if h, _, err := n.Store.Backups().Backup(t.Context(), io.Discard, raftstore.BackupOptions{}); err != nil || h.Keys != 1 {
+		backups := n.Store.Backups()
+		if h, _, err := backups.Backup(t.Context(), io.Discard, raftstore.BackupOptions{}); err != nil || h.Keys != 1 {
 			t.Errorf("the header of a backup has %d keys, want 1: %v", h.Keys, err)
 		}
 	})

@@ -43,7 +43,8 @@ func TestStartGoesOnFromACheckpoint(t *testing.T) {
 		}
 		raftstoretest.CheckFilled(t, n)
 		// A damaged one does no harm.
-		if err := restart(t, n, func(dir string) { write(t, filepath.Join(dir, "checkpoint.json"), `{"index":99}`) }); err != nil {
+		damage := func(dir string) { write(t, filepath.Join(dir, "checkpoint.json"), `{"index":99}`) }
+		if err := restart(t, n, damage); err != nil {
 			t.Fatal(err)
 		}
 		raftstoretest.CheckFilled(t, n)
@@ -317,7 +318,8 @@ func TestQuarantineGoesOn(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, e := range entries {
-			if err := n.TryStart(); !errors.Is(err, raftstore.ErrDamaged) || !strings.Contains(err.Error(), "konsul cluster reset") {
+			err := n.TryStart()
+			if !errors.Is(err, raftstore.ErrDamaged) || !strings.Contains(err.Error(), "konsul cluster reset") {
 				t.Fatalf("before %s was moved: %v", e.Name(), err)
 			}
 			if id, err := datadir.NodeIDOf(dir); err != nil || id != n.ID {

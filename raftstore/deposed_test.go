@@ -221,7 +221,8 @@ func TestADeposedLeaderWithALongTailCatchesUp(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if first, index := last.Store.FirstLogIndex(), last.Store.SnapshotIndex(); first <= base || index >= base+tail || last.Store.TermOf(base) != 0 || old.Store.TermOf(base+tail) == 0 {
+		first, index := last.Store.FirstLogIndex(), last.Store.SnapshotIndex()
+		if first <= base || index >= base+tail || last.Store.TermOf(base) != 0 || old.Store.TermOf(base+tail) == 0 {
 			t.Fatalf("shows nothing: the logs part at %d, one goes on from %d with a snapshot at %d, the other to %d",
 				base, first, index, base+tail)
 		}

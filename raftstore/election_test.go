@@ -133,7 +133,8 @@ func TestTransferToAVoterThatCannotLead(t *testing.T) {
 			defer repair() // before the nodes are stopped
 			lead.MustPut("k", "v")
 			for range 3 {
-				if err := lead.Store.Transfer(within(t, 10*time.Second), broken.ID); !errors.Is(err, raftstore.ErrNotReady) {
+				limit := within(t, 10*time.Second)
+				if err := lead.Store.Transfer(limit, broken.ID); !errors.Is(err, raftstore.ErrNotReady) {
 					t.Fatalf("the transfer ended with %v", err)
 				}
 				begin := time.Now()

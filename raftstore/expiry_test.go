@@ -232,7 +232,8 @@ func TestTicksOnlyWhileThereIsADeadline(t *testing.T) {
 		}
 		l.put(n, "ttl/near", 200*time.Millisecond)
 		l.judge(600 * time.Millisecond)
-		if _, err := n.Store.Apply(t.Context(), raftstore.Own("test", &command.Txn{Then: []*command.Op{{Kind: command.Op_DELETE, Key: []byte("far")}}})); err != nil {
+		deletion := &command.Txn{Then: []*command.Op{{Kind: command.Op_DELETE, Key: []byte("far")}}}
+		if _, err := n.Store.Apply(t.Context(), raftstore.Own("test", deletion)); err != nil {
 			t.Fatal(err)
 		}
 		v, _, err := n.Store.View(t.Context(), raftstore.ReadOptions{})

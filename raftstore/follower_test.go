@@ -107,7 +107,11 @@ func headOf(id string) raft.RPCHeader {
 func follower(t *testing.T) (*Store, *raft.NetworkTransport, sender) {
 	t.Helper()
 	s, trans := openNode(t, "n1"), speaker(t, "n2")
-	if err := s.Bootstrap("c", []Server{{ID: "n1", Address: s.Addr(), Voter: true}, {ID: "n2", Address: string(trans.LocalAddr()), Voter: true}}); err != nil {
+	members := []Server{
+		{ID: "n1", Address: s.Addr(), Voter: true},
+		{ID: "n2", Address: string(trans.LocalAddr()), Voter: true},
+	}
+	if err := s.Bootstrap("c", members); err != nil {
 		t.Fatal(err)
 	}
 	return s, trans, func(m *raft.AppendEntriesRequest, last, term uint64) {
@@ -320,7 +324,8 @@ func TestOnlyMembersDisturbAFollower(t *testing.T) {
 					t.Errorf("%s of n3, which says that it is %q: %t, %v", what, name, ok, err)
 				}
 			}
-			if err := nonMember.TimeoutNow("n1", raft.ServerAddress(s.Addr()), &raft.TimeoutNowRequest{RPCHeader: headOf(name)}, &raft.TimeoutNowResponse{}); err == nil {
+			addr, campaign := raft.ServerAddress(s.Addr()), &raft.TimeoutNowRequest{RPCHeader: headOf(name)}
+			if err := nonMember.TimeoutNow("n1", addr, campaign, &raft.TimeoutNowResponse{}); err == nil {
 				t.Errorf("n3, which says that it is %q, starts an election", name)
 			}
 		}

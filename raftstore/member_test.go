@@ -60,7 +60,8 @@ func TestJoinPromoteRemove(t *testing.T) {
 			t.Fatal(err)
 		}
 		wantRemoved(t, n)
-		if got, err := n.Get("b", raftstore.ReadOptions{Consistency: raftstore.Stale}); !errors.Is(err, raftstore.ErrRemoved) {
+		staleRead := raftstore.ReadOptions{Consistency: raftstore.Stale}
+		if got, err := n.Get("b", staleRead); !errors.Is(err, raftstore.ErrRemoved) {
 			t.Errorf("a stale read of a removed node: %q, %v", got, err)
 		}
 		n.Stop()
@@ -249,7 +250,8 @@ func TestNoLastContactBeforeTheFirst(t *testing.T) {
 		if metrics(t, n)[name] {
 			t.Error("there is a last contact before the first")
 		}
-		if err := n.Store.Bootstrap("c", []raftstore.Server{{ID: "alone", Address: n.Store.Addr(), Voter: true}}); err != nil {
+		members := []raftstore.Server{{ID: "alone", Address: n.Store.Addr(), Voter: true}}
+		if err := n.Store.Bootstrap("c", members); err != nil {
 			t.Fatal(err)
 		}
 		n.MustPut("a", "1")

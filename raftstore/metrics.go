@@ -59,13 +59,14 @@ func newMetrics(s *Store) *metrics {
 	reg.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "konsul_registry_bytes",
 		Help: "Estimated memory of all instances, checks and nodes.",
-	},
-		func() float64 { used, _ := s.RegistryUsage(); return float64(used) })
+	}, func() float64 {
+		used, _ := s.RegistryUsage()
+		return float64(used)
+	})
 	reg.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "konsul_registry_quota_bytes",
 		Help: "Size of the registry above which registrations are refused.",
-	},
-		func() float64 { return float64(s.cfg.RegistryQuota) })
+	}, func() float64 { return float64(s.cfg.RegistryQuota) })
 	s.cfg.Registerer.MustRegister(&stateCollector{s: s})
 	return m
 }

@@ -84,7 +84,8 @@ func TestCannotApplyForDamage(t *testing.T) {
 }
 
 func TestALeadersSnapshotThatCannotFitIsNotRead(t *testing.T) {
-	s := &Store{node: &node{fsm: new(fsm.FSM), disk: disk.NewMonitor(t.TempDir(), disk.Limits{Minimum: 1}, hclog.NewNullLogger())}}
+	monitor := disk.NewMonitor(t.TempDir(), disk.Limits{Minimum: 1}, hclog.NewNullLogger())
+	s := &Store{node: &node{fsm: new(fsm.FSM), disk: monitor}}
 	err := s.readReceived(&raft.InstallSnapshotRequest{LastLogIndex: 7, Size: 1 << 55},
 		iotest.ErrReader(io.ErrUnexpectedEOF))
 	require.ErrorIs(t, err, ErrDiskFull)

@@ -231,7 +231,8 @@ func TestShutdownWithProposalsInTheGate(t *testing.T) {
 		store := h.Store
 		h.Stop()
 		for i, ch := range h.all {
-			if got := <-ch; got.err != nil && !raftstore.NotApplied(got.err) && !errors.Is(got.err, raftstore.ErrOutcomeUnknown) {
+			got := <-ch
+			if got.err != nil && !raftstore.NotApplied(got.err) && !errors.Is(got.err, raftstore.ErrOutcomeUnknown) {
 				t.Errorf("proposal %d: %v", i, got.err)
 			}
 		}

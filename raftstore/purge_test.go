@@ -37,7 +37,10 @@ func TestDropHistoryFreesTablesLogAndSnapshots(t *testing.T) {
 	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		var dir string
-		c := raftstoretest.New(t, 1, func(_ int, cfg *raftstore.Config) { dir, cfg.Badger.NumLevelZeroTables = cfg.DataDir, 3 })
+		c := raftstoretest.New(t, 1, func(_ int, cfg *raftstore.Config) {
+			dir = cfg.DataDir
+			cfg.Badger.NumLevelZeroTables = 3
+		})
 		n := c.Leader()
 		const keys, size = 16, 4 << 20
 		value := make([]byte, size/keys)

@@ -184,7 +184,8 @@ func TestRestoreIntoANewCluster(t *testing.T) {
 			}
 			raftstoretest.WantContents(t, joiner, want)
 			for _, n := range c.Nodes {
-				if _, err := n.Store.FSM().Subscribe(fsm.Filter{}, full.Header.Index+1e9); !errors.Is(err, mvcc.ErrCompacted) {
+				_, err := n.Store.FSM().Subscribe(fsm.Filter{}, full.Header.Index+1e9)
+				if !errors.Is(err, mvcc.ErrCompacted) {
 					t.Errorf("%s: a watch from an index of the lost cluster: %v", n.ID, err)
 				}
 			}
@@ -271,7 +272,8 @@ func TestAnUnfinishedRestoreIsTidiedUp(t *testing.T) {
 		full := raftstoretest.Save(t, c.Nodes[0], 0)
 		want := raftstoretest.Contents(t, c.Nodes[0])
 		broken := &breaking{Source: raftstoretest.Source(t, full), after: 5}
-		if _, err := c.Nodes[1].Store.Restore(t.Context(), broken, raftstore.RestoreOptions{By: acl.Unrestricted("test")}); !errors.Is(err, errBroken) {
+		options := raftstore.RestoreOptions{By: acl.Unrestricted("test")}
+		if _, err := c.Nodes[1].Store.Restore(t.Context(), broken, options); !errors.Is(err, errBroken) {
 			t.Fatal(err)
 		}
 		noPieces(t, c)

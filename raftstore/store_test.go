@@ -42,7 +42,8 @@ func TestInMemory(t *testing.T) {
 		cfg := raftstoretest.Config(t, "mem")
 		cfg.InMemory, cfg.DataDir = true, ""
 		n := raftstoretest.Start(t, cfg)
-		if err := n.Store.Bootstrap("c", []raftstore.Server{{ID: "mem", Address: n.Store.Addr(), Voter: true}}); err != nil {
+		members := []raftstore.Server{{ID: "mem", Address: n.Store.Addr(), Voter: true}}
+		if err := n.Store.Bootstrap("c", members); err != nil {
 			t.Fatal(err)
 		}
 		n.MustPut("a", "1")

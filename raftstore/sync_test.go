@@ -17,7 +17,10 @@ import (
 // memory is a node without a disk.
 func memory(t *testing.T, free int64) *raftstoretest.Node {
 	t.Helper()
-	n := raftstoretest.New(t, 1, func(_ int, cfg *raftstore.Config) { cfg.InMemory, cfg.MinFreeSpace = true, free }).Nodes[0]
+	n := raftstoretest.New(t, 1, func(_ int, cfg *raftstore.Config) {
+		cfg.InMemory = true
+		cfg.MinFreeSpace = free
+	}).Nodes[0]
 	init := &command.ClusterInit{ClusterId: n.Store.ClusterID()}
 	if _, err := n.Store.Apply(t.Context(), raftstore.Own("test", init)); err != nil {
 		t.Fatal(err)

@@ -162,7 +162,8 @@ func TestTimeGoesOnAfterARestore(t *testing.T) {
 		for n.MustPut("b", "2") <= full.Header.Index {
 		}
 		restore(t, n, full)
-		if _, err := n.Store.Apply(t.Context(), raftstore.Own("test", setTTL("soon", 200*time.Millisecond))); err != nil {
+		soon := setTTL("soon", 200*time.Millisecond)
+		if _, err := n.Store.Apply(t.Context(), raftstore.Own("test", soon)); err != nil {
 			t.Fatal(err)
 		}
 		begin := time.Now()

@@ -32,7 +32,8 @@ func TestTheTestedVersionsAreThoseOfGoModAndTheGuide(t *testing.T) {
 	require.NoError(t, err)
 
 	documented := map[string]string{}
-	for _, row := range regexp.MustCompile("`(github.com/.+)` \\| (v[0-9.]+)").FindAllStringSubmatch(string(guide), -1) {
+	tableRow := regexp.MustCompile("`(github.com/.+)` \\| (v[0-9.]+)")
+	for _, row := range tableRow.FindAllStringSubmatch(string(guide), -1) {
 		path, version := row[1], row[2]
 		documented[path] = version
 		require.Contains(t, string(goMod), path+" "+version+"\n")

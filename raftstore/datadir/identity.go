@@ -227,7 +227,8 @@ func (id *Identity) storeLocked(rec clusterRecord) error {
 	}
 	rec.NodeID, rec.Incarnation = id.nodeID, id.directoryID
 	if id.dir != "" {
-		if err := statefile.Write(filepath.Join(id.dir, ClusterFile), int(max(rec.Format, logformat.First)), rec); err != nil {
+		format := int(max(rec.Format, logformat.First))
+		if err := statefile.Write(filepath.Join(id.dir, ClusterFile), format, rec); err != nil {
 			return err
 		}
 	}

@@ -65,7 +65,8 @@ func ClusterIDOf(dir string) string {
 	}
 	for _, candidate := range dirs {
 		var rec clusterRecord
-		if found, err := statefile.Read(filepath.Join(candidate, ClusterFile), int(logformat.Newest), &rec); err == nil && found {
+		found, err := statefile.Read(filepath.Join(candidate, ClusterFile), int(logformat.Newest), &rec)
+		if err == nil && found {
 			return rec.ClusterID
 		}
 	}

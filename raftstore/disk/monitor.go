@@ -43,7 +43,8 @@ const (
 
 // ErrCompacting refuses a write until a compaction has ended. It wraps ErrDiskFull.
 var ErrCompacting = fmt.Errorf("%w: it cannot hold the tables twice, "+
-	"so writes of keys must wait for the end of a compaction: repeat the request, and enlarge the disk", datadir.ErrDiskFull)
+	"so writes of keys must wait for the end of a compaction: repeat the request, and enlarge the disk",
+	datadir.ErrDiskFull)
 
 // Level says which commands a member's disk has space for. The numbers are part of the
 // protocol.

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"math"
 	"os"
-	"strings"
 	"syscall"
 	"testing"
 
@@ -79,9 +78,10 @@ func TestAnotherFaultOfTheDiskIsNamed(t *testing.T) {
 	d, e := newMonitor(t)
 	e.waits = &os.PathError{Op: "open", Path: "/data/engine/00002.mem", Err: syscall.EMFILE}
 	d.Check()
-	if err := d.err(); !d.BelowReserve() || errors.Is(err, datadir.ErrDiskFull) || !errors.Is(err, status.ErrNotReady) || !strings.Contains(err.Error(), "/data/engine/00002.mem: too many open files") {
-		t.Errorf("below the reserve %v, error %v", d.BelowReserve(), err)
-	}
+	err := d.Refusal()
+	require.ErrorIs(t, err, status.ErrNotReady)
+	require.NotErrorIs(t, err, datadir.ErrDiskFull)
+	require.ErrorContains(t, err, "/data/engine/00002.mem: too many open files")
 }
 
 // A backup leaves a quarter more than the minimum, on the file system that it is written to.

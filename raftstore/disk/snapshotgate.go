@@ -22,7 +22,7 @@ const (
 type Snapshots interface {
 	// WriteSnapshot writes the present state to w.
 	WriteSnapshot(w io.Writer) error
-	// FreedBytes returns the space that a new snapshot frees: the previous ones and most of the log.
+	// FreedBytes returns the space that a new snapshot frees: older ones and most of the log.
 	FreedBytes() int64
 	// Compacting reports whether the engine rewrites its tables.
 	Compacting() bool
@@ -161,9 +161,10 @@ func (g *SnapshotGate) Check() error {
 func (g *SnapshotGate) AllowTrial() { g.nextTrial.Store(nil) }
 
 func (g *SnapshotGate) doesNotFit(keepFree int64) error {
+	d := g.disk
 	return fmt.Errorf("%w: a snapshot of %s of data does not fit, because %s has %s free and %s must stay free: "+
 		"enlarge the disk, or delete keys",
-		datadir.ErrDiskFull, sizeText(g.disk.data.Load()), g.disk.dir, sizeText(g.disk.state().free), sizeText(keepFree))
+		datadir.ErrDiskFull, sizeText(d.data.Load()), d.dir, sizeText(d.state().free), sizeText(keepFree))
 }
 
 // allowance is a writer that accepts a limited number of bytes and discards them.

@@ -82,11 +82,13 @@ func TestAHalfRecoveryIsRepeated(t *testing.T) {
 			if err := statefile.Write(record, 1, map[string]string{"snapshot": snapshot}); err != nil {
 				t.Fatal(err)
 			}
-			if err := n.TryStart(); !errors.Is(err, raftstore.ErrDamaged) || !strings.Contains(err.Error(), "konsul cluster recover") {
+			err := n.TryStart()
+			if !errors.Is(err, raftstore.ErrDamaged) || !strings.Contains(err.Error(), "konsul cluster recover") {
 				t.Fatalf("started: %v", err)
 			}
 		}
-		if _, err := offline.Recover(t.Context(), n.Config, "", "", func(offline.Recovery) error { return nil }); err != nil {
+		confirm := func(offline.Recovery) error { return nil }
+		if _, err := offline.Recover(t.Context(), n.Config, "", "", confirm); err != nil {
 			t.Fatal(err)
 		}
 		n.Start()
@@ -113,7 +115,8 @@ func TestIndexesDoNotComeBackAfterARecovery(t *testing.T) {
 		lost := r.Index + 1000
 		for _, since := range []uint64{r.Index - 1, r.Index, lost} {
 			var compacted *mvcc.CompactedError
-			if _, _, err := n.Store.Backups().Backup(t.Context(), io.Discard, raftstore.BackupOptions{Since: since}); !errors.As(err, &compacted) {
+			_, _, err := n.Store.Backups().Backup(t.Context(), io.Discard, raftstore.BackupOptions{Since: since})
+			if !errors.As(err, &compacted) {
 				t.Errorf("an increment since %d: %v", since, err)
 			}
 			if _, err := n.Store.FSM().Subscribe(fsm.Filter{}, since); !errors.As(err, &compacted) {
@@ -172,7 +175,8 @@ func TestLostNodesThatReturnStopServing(t *testing.T) {
 		n.Stop()
 		lost := c.Up()
 		c.Leader().MustPut("k", "lost")
-		if _, err := offline.Recover(t.Context(), n.Config, "", "", func(offline.Recovery) error { return nil }); err != nil {
+		confirm := func(offline.Recovery) error { return nil }
+		if _, err := offline.Recover(t.Context(), n.Config, "", "", confirm); err != nil {
 			t.Fatal(err)
 		}
 		n.Start()

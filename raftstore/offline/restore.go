@@ -70,7 +70,8 @@ func Restore(
 // missing cluster id does not prove that, because a member may have lost the file.
 func markIfNeverJoined(cfg raftstore.Config) error {
 	dir := cfg.DataDir
-	if candidate := datadir.IsNode(dir) == nil && datadir.Complete(dir) == nil && datadir.ClusterIDOf(dir) == ""; !candidate {
+	candidate := datadir.IsNode(dir) == nil && datadir.Complete(dir) == nil && datadir.ClusterIDOf(dir) == ""
+	if !candidate {
 		return nil
 	}
 	cfg.NodeID = ""        // any id

@@ -166,8 +166,8 @@ func (c *Clocks) Idle() time.Duration {
 	return time.Since(c.start)
 }
 
-// OfProposal returns the stages, up to now, of a proposal that was queued and then sent to Raft. The
-// leader syncs its log while it replicates, and that time counts as fsync.
+// OfProposal returns the stages, up to now, of a proposal that was queued and then sent to Raft.
+// The leader syncs its log while it replicates, and that time counts as fsync.
 func OfProposal(queued time.Duration, sent, now Reading) Stages {
 	inRaft := max(now.At-sent.At, 0)
 	fsync := min(max(now.Appended-sent.Appended, 0), inRaft)

@@ -83,7 +83,8 @@ func TestRaftHoldsNoLargeEntries(t *testing.T) {
 					t.Errorf("%d entries of 400 KB in a run of 1 MiB", len(run))
 				}
 				for _, l := range run {
-					if want := stored[next]; l.Index != want.Index || l.Term != want.Term || !bytes.Equal(l.Data, want.Data) {
+					want := stored[next]
+					if l.Index != want.Index || l.Term != want.Term || !bytes.Equal(l.Data, want.Data) {
 						t.Fatalf("entry %d is entry %d of term %d, %d bytes", want.Index, l.Index, l.Term, len(l.Data))
 					}
 					next++

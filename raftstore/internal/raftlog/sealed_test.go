@@ -29,7 +29,8 @@ func TestSealedEntries(t *testing.T) {
 	}
 	for i, l := range sealed {
 		l := *l
-		if err := s.open(&l); err != nil || !bytes.Equal(l.Data, logs[i].Data) || !bytes.Equal(l.Extensions, logs[i].Extensions) {
+		err := s.open(&l)
+		if err != nil || !bytes.Equal(l.Data, logs[i].Data) || !bytes.Equal(l.Extensions, logs[i].Extensions) {
 			t.Errorf("entry %d: %q, %v", l.Index, l.Data, err)
 		}
 	}

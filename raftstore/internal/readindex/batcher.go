@@ -1,6 +1,6 @@
 // Package readindex carries read indexes to the readers of a node. A Batcher lets readers share a
-// request, a Response is the leader's message, and a Notifier passes its index to a follower's Raft.
-// Package raftstore decides which index is safe; see its readindex.go.
+// request, a Response is the leader's message, and a Notifier passes its index to a follower's
+// Raft. Package raftstore decides which index is safe; see its readindex.go.
 package readindex
 
 import (

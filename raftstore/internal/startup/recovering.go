@@ -28,7 +28,8 @@ type recovering struct {
 // BeginRecovery records that a recovery is in progress. Its result is the snapshot with this id,
 // "" before it is created. Durable on return.
 func (f *Files) BeginRecovery(snapshotID string) error {
-	if err := statefile.Write(filepath.Join(f.dir, recoveringFile), recoveringFormat, recovering{Snapshot: snapshotID}); err != nil {
+	marker := recovering{Snapshot: snapshotID}
+	if err := statefile.Write(filepath.Join(f.dir, recoveringFile), recoveringFormat, marker); err != nil {
 		return fmt.Errorf("recording the recovery: %w", err)
 	}
 	return nil

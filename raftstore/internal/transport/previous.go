@@ -18,7 +18,8 @@ const sumPrefix = "\x00"
 func withPrevious(m *raft.AppendEntriesRequest, log *raftlog.Log) *raft.AppendEntriesRequest {
 	out := *m
 	if previous := log.Fingerprint(m.PrevLogEntry); previous.Term == m.PrevLogTerm {
-		out.Leader = binary.BigEndian.AppendUint32([]byte(sumPrefix), previous.Sum) //nolint:staticcheck // see sumPrefix
+		sum := binary.BigEndian.AppendUint32([]byte(sumPrefix), previous.Sum)
+		out.Leader = sum //nolint:staticcheck // see sumPrefix
 	}
 	return &out
 }
@@ -26,7 +27,8 @@ func withPrevious(m *raft.AppendEntriesRequest, log *raftlog.Log) *raft.AppendEn
 // Previous returns the fingerprint of the sender's entry at m.PrevLogEntry.
 func Previous(m *raft.AppendEntriesRequest) raftlog.Fingerprint {
 	previous := raftlog.Fingerprint{Term: m.PrevLogTerm}
-	if sum, ok := bytes.CutPrefix(m.Leader, []byte(sumPrefix)); ok && len(sum) == 4 { //nolint:staticcheck // see sumPrefix
+	sum, ok := bytes.CutPrefix(m.Leader, []byte(sumPrefix)) //nolint:staticcheck // see sumPrefix
+	if ok && len(sum) == 4 {
 		previous.Sum = binary.BigEndian.Uint32(sum)
 	}
 	return previous

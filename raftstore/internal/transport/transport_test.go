@@ -116,7 +116,8 @@ func TestADeposedLeaderSendsNoSnapshot(t *testing.T) {
 			rpc.Respond(nil, err)
 		})
 		m := &raft.InstallSnapshotRequest{RPCHeader: header, Term: 1, Size: 1 << 30}
-		if err := n1.InstallSnapshot("n2", n2.LocalAddr(), m, &raft.InstallSnapshotResponse{}, deposing{r}); !errors.Is(err, errMuted) {
+		err := n1.InstallSnapshot("n2", n2.LocalAddr(), m, &raft.InstallSnapshotResponse{}, deposing{r})
+		if !errors.Is(err, errMuted) {
 			t.Errorf("it ended with %v", err)
 		}
 	})
