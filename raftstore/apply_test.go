@@ -26,7 +26,7 @@ import (
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
-	"github.com/neogan74/konsul/raftstore/engine"
+	"github.com/neogan74/konsul/raftstore/engineapi"
 	"github.com/neogan74/konsul/raftstore/internal/status"
 	"github.com/neogan74/konsul/raftstore/raftstoretest"
 )
@@ -72,7 +72,7 @@ func TestQueueIsBounded(t *testing.T) {
 		if done.Load() == 0 || refused.Load() == 0 {
 			t.Errorf("%d applied, %d refused", done.Load(), refused.Load())
 		}
-		keys, err := engine.New(leader.Store, engine.Options{}).List("")
+		keys, err := engineapi.New(leader.Store, engineapi.Options{}).List("")
 		if err != nil || int64(len(keys)) != done.Load() {
 			t.Errorf("%d keys for %d writes, %v", len(keys), done.Load(), err)
 		}

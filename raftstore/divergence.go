@@ -73,7 +73,7 @@ func newDivergenceChecks(n *node, isLeader func() bool) (*divergence.LogMatch, *
 	states := &divergence.Comparison{
 		Node:     checked,
 		NodeID:   n.NodeID(),
-		Engine:   n.db,
+		Storage:  n.db,
 		IsLeader: isLeader,
 		Alone:    func() bool { return len(n.servers()) == 1 },
 		DiskFull: n.needsReplacedTablesFreed,

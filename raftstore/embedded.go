@@ -18,7 +18,7 @@ import (
 	"github.com/neogan74/konsul/raftstore/datadir"
 )
 
-// OpenEmbedded opens or creates the store of an embedded engine in dir, or in memory if dir is "".
+// OpenEmbedded opens or creates an embedded store in dir, or in memory if dir is "".
 // It is the only member of its cluster and has no port. It returns when the store leads and has
 // applied its whole log. Where a node would end the process, this store halts; see haltErr.
 //
@@ -50,7 +50,7 @@ func OpenEmbedded(dir string, syncWrites bool, log hclog.Logger) (*Store, error)
 		if err != nil {
 			return nil, fmt.Errorf("measuring the disk of %s: %w", dir, err)
 		}
-		// 256 MiB is a node's default. An engine has no option for it, so a small disk lowers it.
+		// 256 MiB is a node's default. This store has no option for it, so a small disk lowers it.
 		cfg.MinFreeSpace = max(min(256<<20, size/2), cfg.Badger.Headroom())
 	}
 	s, err := Open(cfg)

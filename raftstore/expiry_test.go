@@ -21,7 +21,7 @@ import (
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
-	"github.com/neogan74/konsul/raftstore/engine"
+	"github.com/neogan74/konsul/raftstore/engineapi"
 	"github.com/neogan74/konsul/raftstore/raftstoretest"
 )
 
@@ -272,7 +272,7 @@ func TestTicksWaitForSpaceOnTheDisk(t *testing.T) {
 func TestTTLOverRestarts(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := raftstoretest.New(t, 3, hourApart)
-		e := engine.New(c.Leader().Store, engine.Options{})
+		e := engineapi.New(c.Leader().Store, engineapi.Options{})
 		if err := e.SetService("web", []byte("data"), 3*time.Second); err != nil {
 			t.Fatal(err)
 		}
@@ -283,7 +283,7 @@ func TestTTLOverRestarts(t *testing.T) {
 		for _, n := range c.Nodes {
 			n.Start()
 		}
-		e = engine.New(c.Leader().Store, engine.Options{})
+		e = engineapi.New(c.Leader().Store, engineapi.Options{})
 		testkit.Until(t, "the service to expire", func() bool {
 			got, err := e.GetService("web")
 			expired := errors.Is(err, registry.ErrServiceExpired)
@@ -437,7 +437,7 @@ func TestAPauseExpiresNothingThatIsRenewed(t *testing.T) {
 			t.Fatalf("a heartbeat after the pause: %s", code)
 		}
 		testkit.Until(t, "the service to expire", func() bool {
-			names, err := engine.New(n.Store, engine.Options{}).ListServices()
+			names, err := engineapi.New(n.Store, engineapi.Options{}).ListServices()
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -30,7 +30,7 @@ import (
 	"github.com/neogan74/konsul/internal/backup"
 	"github.com/neogan74/konsul/internal/security/expiry"
 	"github.com/neogan74/konsul/raftstore"
-	"github.com/neogan74/konsul/raftstore/engine"
+	"github.com/neogan74/konsul/raftstore/engineapi"
 	"github.com/neogan74/konsul/server/config"
 	"github.com/neogan74/konsul/server/persistence"
 	"github.com/neogan74/konsul/service"
@@ -101,7 +101,7 @@ type Server struct {
 	checks      *checks.Runner
 	reconcilers *reconcile.Runner
 
-	background     context.Context // of cluster.Run, schedule.Run, the watchers and the engines
+	background     context.Context // of cluster.Run, schedule.Run, the watchers and each Engine
 	stopBackground context.CancelFunc
 	clusterDone    chan struct{} // closed when cluster.Run has returned
 	scheduleDone   chan struct{} // closed when schedule.Run has returned
@@ -188,18 +188,18 @@ var errClosed = errors.New("the embedded node is closed")
 // its watches retry until their context ends.
 func (s *Server) Client() *client.Client { return s.client }
 
-// Engine returns the cluster's keys and services as an engine. It works on every member: reads are
+// Engine returns the cluster's keys and services as an Engine. It works on every member: reads are
 // linearizable, and a write returns when a majority has it. A read or a write waits up to 5 seconds
 // for a leader. After [persistence.ErrOutcomeUnknown] a write may or may not take effect.
 //
-// The engine needs no token, and its writes are not in the audit log. Its backups must be in
+// An Engine needs no token, and its writes are not in the audit log. Its backups must be in
 // persistence.backup_dir, and are encrypted if the node's data is. Restore replaces the data of the
 // whole cluster, except for tokens and policies.
 //
-// Each call returns a new engine, whose Close is optional and does not stop the node. After the
+// Each call returns a new Engine, whose Close is optional and does not stop the node. After the
 // node has stopped, the methods return [persistence.ErrClosed].
 func (s *Server) Engine() persistence.Engine {
-	return engine.New(s.store, engine.Options{
+	return engineapi.New(s.store, engineapi.Options{
 		Context:   s.background,
 		BackupDir: s.cfg.Persistence.BackupDir,
 		Keys:      s.backups.Keys(),

@@ -41,11 +41,11 @@ func NodeOf(store *raftstore.Store) Node { return storeNode{store, store.DB()} }
 // storeNode adapts *raftstore.Store to Node.
 type storeNode struct {
 	*raftstore.Store
-	Engine
+	Storage
 }
 
-// Engine has the methods of Node that *mvcc.DB implements.
-type Engine interface {
+// Storage has the methods of Node that *mvcc.DB implements.
+type Storage interface {
 	Published() uint64
 	WaitPublished(ctx context.Context, index uint64) error
 	Digest(ctx context.Context, index uint64) (sum [32]byte, records uint64, err error)

@@ -34,7 +34,7 @@ const LocalID = "local"
 // the Raft log. It leads a cluster of one node. Cluster time changes only with Advance and Sleep.
 type Local struct {
 	*fsmtest.Machine
-	service.Engine
+	service.Storage
 	// Queue has the sessions that wait for locks.
 	Queue *fsm.LockQueue
 
@@ -62,7 +62,7 @@ func NewLocalWithHistory(t testing.TB, limits history.Limits) *Local {
 	t.Helper()
 	o := mvcc.Options{InMemory: true, History: mvcc.History{NoWatermarkDelay: true, Limits: limits}}
 	l := &Local{Machine: fsmtest.Open(t, o)}
-	l.Engine = l.DB
+	l.Storage = l.DB
 	l.Queue = fsm.NewLockQueue(l.FSM, l.ClusterTime)
 	l.now.Store(int64(time.Minute)) // the cluster is not new
 	l.Apply0(&command.ClusterInit{ClusterId: "test"}, command.Type_TYPE_CLUSTER_INIT)

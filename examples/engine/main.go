@@ -1,4 +1,4 @@
-// Engine stores its arguments as notes in an embedded engine, prints all notes, and saves a backup.
+// Engine stores its arguments as notes in an embedded store, prints all notes, and saves a backup.
 package main
 
 import (

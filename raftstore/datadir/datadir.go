@@ -107,7 +107,7 @@ func SetUnsynced(dir string, unsynced bool) error {
 // RecoverySteps returns the operator's remedy for a node that cannot start.
 func RecoverySteps(dir string) string {
 	if id, _ := NodeIDOf(dir); id == EmbeddedID {
-		return "open an engine in an empty directory, and restore a backup"
+		return "open the store in an empty directory, and restore a backup"
 	}
 	return fmt.Sprintf("`konsul cluster reset --data-dir %s --http-addr OTHER-NODES` resets this node, "+
 		"which then copies all data from the others; with no other node left, restore a backup", dir)

@@ -9,7 +9,7 @@ var (
 	ErrDamaged = errors.New("data directory is damaged")
 	// ErrLocked: another process uses the data directory.
 	ErrLocked = errors.New("data directory is in use")
-	// ErrWrongOwner: a node was given the directory of an embedded engine, or the reverse.
+	// ErrWrongOwner: a node was given the directory of an embedded store, or the reverse.
 	ErrWrongOwner = errors.New("data directory belongs to another program")
 	// ErrDiskFull: the disk has less free space than the operation needs.
 	ErrDiskFull = errors.New("disk is full")

@@ -63,8 +63,8 @@ func (l Level) String() string {
 	return [...]string{"for all", "for deletions", "none", "unknown"}[l]
 }
 
-// Engine is the storage engine on the disk. *store.Store implements it.
-type Engine interface {
+// Storage is the storage engine on the disk. *store.Store implements it.
+type Storage interface {
 	// Waits returns why the engine cannot write, if it cannot: it may need more space than the
 	// reserve, or the disk fails in another way.
 	Waits() error
@@ -92,7 +92,7 @@ type Monitor struct {
 	dir                        string // "" = none
 	minFree, reserve, headroom int64
 	log                        hclog.Logger
-	engine                     Engine
+	engine                     Storage
 
 	// checking orders the measurements. unchecked counts the bytes written since the last one.
 	checking  sync.Mutex
@@ -125,7 +125,7 @@ func NewMonitor(dir string, l Limits, log hclog.Logger) *Monitor {
 }
 
 // Attach makes the first measurement, when the engine is open.
-func (d *Monitor) Attach(engine Engine) {
+func (d *Monitor) Attach(engine Storage) {
 	d.engine = engine
 	d.MeasureData()
 	d.Check()

@@ -21,7 +21,7 @@ import (
 
 func TestMain(m *testing.M) { testkit.Main(m) }
 
-// engine is an Engine whose state a test sets.
+// engine is a Storage whose state a test sets.
 type engine struct {
 	waits            error
 	writesLeft, data int64

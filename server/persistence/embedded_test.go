@@ -261,7 +261,7 @@ func TestANodeRefusesTheDirectoryOfAnEngine(t *testing.T) {
 }
 
 // A node would refuse the writes that do not fit into its queue, and the second restore.
-func TestCallersOfAnEmbeddedEngineWait(t *testing.T) {
+func TestCallersOfAnEmbeddedStoreWait(t *testing.T) {
 	testkit.Long(t)
 	t.Parallel()
 	e := openBadger(t, t.TempDir(), true)

@@ -8,16 +8,16 @@ import (
 	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/datadir"
-	"github.com/neogan74/konsul/raftstore/engine"
+	"github.com/neogan74/konsul/raftstore/engineapi"
 )
 
-// Errors of all engines. Test for them with errors.Is.
+// Errors of all Engines. Test for them with errors.Is.
 var (
 	ErrKeyNotFound     = mvcc.ErrKeyNotFound         // "key not found"
 	ErrServiceNotFound = registry.ErrServiceNotFound // "service not found"
 	ErrServiceExpired  = registry.ErrServiceExpired  // "service expired"
-	ErrTxDone          = engine.ErrTxDone            // the transaction has ended
-	ErrClosed          = mvcc.ErrClosed              // the engine or its node is closed
+	ErrTxDone          = engineapi.ErrTxDone         // the transaction has ended
+	ErrClosed          = mvcc.ErrClosed              // the Engine or its node is closed
 )
 
 // Errors of a store that cannot serve a valid call.
@@ -27,12 +27,12 @@ var (
 	ErrOutcomeUnknown = raftstore.ErrOutcomeUnknown
 	// ErrUnavailable means that the call has had no effect and may be repeated. The text has the
 	// reason, such as a missing leader or an overload.
-	ErrUnavailable = engine.ErrUnavailable
+	ErrUnavailable = engineapi.ErrUnavailable
 	// ErrDiskFull means that a disk has too little free space. The call has had no effect.
 	ErrDiskFull = raftstore.ErrDiskFull
 	// ErrCorrupt, "Corruption detected", means that files are damaged. If a method of an embedded
-	// engine returns it, close the engine and open it again. If that fails too, restore a backup.
-	ErrCorrupt = engine.ErrCorrupt
+	// Engine returns it, close the Engine and open it again. If that fails too, restore a backup.
+	ErrCorrupt = engineapi.ErrCorrupt
 )
 
 // Errors for invalid arguments. The call has changed nothing.
@@ -44,7 +44,7 @@ var (
 	ErrEntryTooLarge = keys.ErrEntryTooLarge // see MaxEntryBytes
 	ErrBadName       = keys.ErrBadName       // not 1 to 128 printable bytes without a slash
 	ErrBadTTL        = keys.ErrBadTTL        // neither 0 nor between 100 ms and 10 years
-	ErrBadData       = engine.ErrBadData     // not in the form that ExportData returns
+	ErrBadData       = engineapi.ErrBadData  // not in the form that ExportData returns
 )
 
 // Errors of Backup and Restore.
@@ -55,9 +55,9 @@ var (
 	ErrBackupCorrupt  = snapshot.ErrCorrupt     // the file is damaged or incomplete
 )
 
-// Errors of opening an embedded engine.
+// Errors of opening an embedded store.
 var (
 	ErrBadConfig     = mvcc.ErrBadConfig     // a field of Config is invalid
-	ErrLocked        = mvcc.ErrLocked        // another engine uses the directory
+	ErrLocked        = mvcc.ErrLocked        // another Engine uses the directory
 	ErrNodeDirectory = datadir.ErrWrongOwner // the directory is a node's; it is unchanged
 )

@@ -80,7 +80,7 @@ func (m *mover) value() string {
 	return fmt.Sprintf("%*d", m.random.IntN(6000), m.writes)
 }
 
-// visitEngine restores the backup in an embedded engine, changes the data, and saves it again.
+// visitEngine restores the backup in an embedded store, changes the data, and saves it again.
 func (m *mover) visitEngine() {
 	t := m.t
 	cfg := persistence.Config{Enabled: m.random.IntN(3) > 0, Type: "badger", DataDir: m.dir, SyncWrites: m.sometimes()}

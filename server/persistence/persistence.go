@@ -1,10 +1,12 @@
 // Package persistence lets a Go program use Konsul as a database in its own process, through an
 // [Engine] and its [Transaction].
 //
-// The method Engine of server.Server returns a replicated engine. [NewEngine], [NewBadgerEngine]
-// and [NewMemoryEngine] return embedded engines, which run the same state machine without ports
-// or other members. An embedded engine and a node cannot share a data directory; a backup moves
-// data between them. docs/guides/embedded-engine.md is the introduction.
+// The method Engine of server.Server returns the Engine of a node, which is replicated.
+// [NewEngine], [NewBadgerEngine] and [NewMemoryEngine] open an embedded store, which runs the same
+// state machine without ports or other members. An embedded store and a node cannot share a data
+// directory; a backup moves data between them.
+//
+// docs/guides/embedded-store.md is the introduction.
 package persistence
 
 import (
@@ -14,12 +16,12 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/neogan74/konsul/internal/persistence/keys"
-	"github.com/neogan74/konsul/raftstore/engine"
+	"github.com/neogan74/konsul/raftstore/engineapi"
 )
 
-// Engine is a store of keys and services. It is safe for concurrent use.
+// Engine is the interface to keys and services. It is safe for concurrent use.
 //
-// Keys are 1 to [MaxKeyLen] bytes of any kind, and values 0 to [MaxValueLen]. An engine copies the
+// Keys are 1 to [MaxKeyLen] bytes of any kind, and values 0 to [MaxValueLen]. An Engine copies the
 // slices that it receives, and the slices that it returns belong to the caller. With SyncWrites,
 // which is the default of a node, a write is durable on return.
 type Engine interface {
@@ -51,12 +53,12 @@ type Engine interface {
 	BeginTx() (Transaction, error)
 
 	// Backup saves the state of one moment in a file, while reads and writes continue. It replaces
-	// an existing file, and the new one is durable on return. If the engine has a backup directory,
+	// an existing file, and the new one is durable on return. If the Engine has a backup directory,
 	// a relative path begins there, and another path must be inside it. The same holds for Restore.
 	Backup(path string) error
-	// Restore replaces all data with a backup of any engine. A damaged file changes nothing.
+	// Restore replaces all data with a backup of any Engine. A damaged file changes nothing.
 	Restore(path string) error
-	// Close releases the engine. The other methods then return ErrClosed. An embedded engine first
+	// Close releases the Engine. The other methods then return ErrClosed. An embedded store first
 	// makes its writes durable, and compacts its files after many writes.
 	Close() error
 }
@@ -76,7 +78,7 @@ type Transaction = interface {
 }
 
 // Exporter is an Engine that converts its data to and from maps that can be stored as JSON. All
-// engines of Konsul implement it. The data must fit into memory.
+// Engines of Konsul implement it. The data must fit into memory.
 type Exporter interface {
 	Engine
 	// ExportData returns {"kv": {key: value}, "services": {name: data}} for one moment. A value
@@ -89,7 +91,7 @@ type Exporter interface {
 	ImportData(data map[string]any) error
 }
 
-// The limits of all engines.
+// The limits of all Engines.
 const (
 	MaxKeyLen     = keys.MaxKeyLen     // 4 KiB
 	MaxValueLen   = keys.MaxValueLen   // 512 KiB
@@ -97,7 +99,7 @@ const (
 	MaxEntryBytes = keys.MaxEntryBytes // 1 MiB in a batch, including about 16 bytes for each write
 )
 
-// Config selects an embedded engine. The zero value selects an engine in memory.
+// Config selects an embedded store. The zero value selects one in memory.
 type Config struct {
 	Enabled    bool   // false keeps the data in memory with either Type
 	Type       string // TypeMemory or TypeBadger; required if Enabled
@@ -113,13 +115,13 @@ const (
 	TypeBadger = "badger"
 )
 
-// BadgerEngine is an embedded engine in a directory. It has the methods of [Exporter].
+// BadgerEngine is an embedded store in a directory. It has the methods of [Exporter].
 type BadgerEngine struct{ exporter }
 
-// MemoryEngine is an embedded engine in memory. It has the methods of [Exporter].
+// MemoryEngine is an embedded store in memory. It has the methods of [Exporter].
 type MemoryEngine struct{ exporter }
 
-// exporter keeps the field of the two engines private.
+// exporter keeps the field of the two types private.
 type exporter = Exporter
 
 // NewEngine returns the *[BadgerEngine] or *[MemoryEngine] that cfg describes. log may be nil.
@@ -133,7 +135,7 @@ func NewEngine(cfg Config, log hclog.Logger) (Engine, error) {
 			ErrBadConfig, cfg.Type, TypeBadger, TypeMemory)
 	}
 	if !cfg.Enabled || cfg.Type == TypeMemory {
-		e, err := engine.Open("", cfg.BackupDir, false, log)
+		e, err := engineapi.Open("", cfg.BackupDir, false, log)
 		if err != nil {
 			return nil, err
 		}
@@ -146,19 +148,19 @@ func NewEngine(cfg Config, log hclog.Logger) (Engine, error) {
 	return e, nil
 }
 
-// NewBadgerEngine opens or creates an engine in dataDir. syncWrites is as in [Config], and log may
+// NewBadgerEngine opens or creates a store in dataDir. syncWrites is as in [Config], and log may
 // be nil. Errors: [ErrBadConfig], [ErrLocked], [ErrNodeDirectory], [ErrCorrupt], [ErrDiskFull].
 func NewBadgerEngine(dataDir string, syncWrites bool, log hclog.Logger) (*BadgerEngine, error) {
 	return openBadger(Config{DataDir: dataDir, SyncWrites: syncWrites}, log)
 }
 
-// NewMemoryEngine returns an empty engine that loses its data at Close. It has goroutines until
+// NewMemoryEngine returns an empty store that loses its data at Close. It has goroutines until
 // then. It panics if the program has an untested version of Badger or Raft; [NewEngine] returns
 // that error instead.
 func NewMemoryEngine() *MemoryEngine {
-	e, err := engine.Open("", "", false, nil)
+	e, err := engineapi.Open("", "", false, nil)
 	if err != nil {
-		panic(fmt.Sprintf("persistence: opening an engine in memory: %v", err))
+		panic(fmt.Sprintf("persistence: opening a store in memory: %v", err))
 	}
 	return &MemoryEngine{e}
 }
@@ -167,7 +169,7 @@ func openBadger(cfg Config, log hclog.Logger) (*BadgerEngine, error) {
 	if cfg.DataDir == "" {
 		return nil, fmt.Errorf("%w: type %q needs a data directory", ErrBadConfig, TypeBadger)
 	}
-	e, err := engine.Open(cfg.DataDir, cfg.BackupDir, cfg.SyncWrites, log)
+	e, err := engineapi.Open(cfg.DataDir, cfg.BackupDir, cfg.SyncWrites, log)
 	if err != nil {
 		return nil, err
 	}

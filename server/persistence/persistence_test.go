@@ -138,7 +138,7 @@ func TestAnEngineWithoutAMajorityIsUnavailable(t *testing.T) {
 	wg.Wait()
 }
 
-func TestTokensSurviveTheWayThroughAnEmbeddedEngine(t *testing.T) {
+func TestTokensSurviveTheWayThroughAnEmbeddedStore(t *testing.T) {
 	testkit.Long(t)
 	t.Parallel()
 	backups := t.TempDir()

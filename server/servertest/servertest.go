@@ -10,7 +10,7 @@
 // not fsync writes. They stop when the test ends, and their logs appear only if it has failed.
 //
 // The functions and methods report errors with t.Fatal, so call them from the test's goroutine.
-// Clients and engines are safe for concurrent use.
+// A client and an Engine are safe for concurrent use.
 package servertest
 
 import (

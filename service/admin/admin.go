@@ -55,12 +55,12 @@ type Config struct {
 
 // Node has the methods of a node that Admin uses.
 type Node interface {
-	Engine
+	Storage
 	Raft
 }
 
-// Engine is this node's engine.
-type Engine interface {
+// Storage is this node's storage engine.
+type Storage interface {
 	WaitPublished(ctx context.Context, index uint64) error
 	ViewAt(index uint64) (request.View, error)
 	Digest(ctx context.Context, index uint64) (sum [32]byte, records uint64, err error)

@@ -141,7 +141,7 @@ func TestAnInterruptedRollbackKeepsItsHistory(t *testing.T) {
 				History:  mvcc.History{NoWatermarkDelay: true, Limits: history.Limits{Retention: time.Minute}},
 			}),
 		}
-		l.Engine = l.DB
+		l.Storage = l.DB
 		trimAfter := func(d time.Duration) {
 			l.RaiseWatermark(t)
 			time.Sleep(d)

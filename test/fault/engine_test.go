@@ -34,7 +34,7 @@ func openEngine(t *testing.T, d *disk, syncWrites bool) persistence.Engine {
 // engineWriter, as the first argument, makes the test binary call writeUntilKilled.
 const engineWriter = "engine-writer"
 
-// writeUntilKilled writes numbered batches to an embedded engine. It prints the number of each one
+// writeUntilKilled writes numbered batches to an embedded store. It prints the number of each one
 // that is acknowledged.
 func writeUntilKilled(dir string, syncWrites bool) error {
 	e, err := persistence.NewBadgerEngine(dir, syncWrites, nil)
@@ -81,7 +81,7 @@ func cutPowerWhileWriting(t *testing.T, d *disk, syncWrites bool, batches int) (
 
 // With SyncWrites a power cut loses nothing. Without it the engine still opens, and has whole
 // batches without a gap.
-func TestPowerCutOnAnEmbeddedEngine(t *testing.T) {
+func TestPowerCutOnAnEmbeddedStore(t *testing.T) {
 	harness.Parallel(t)
 	for _, kind := range []string{"xfs", "ext4"} {
 		for _, syncWrites := range []bool{true, false} {
@@ -137,7 +137,7 @@ func smallValues(key string) map[string][]byte {
 	return items
 }
 
-func TestAnEmbeddedEngineFillsItsDisk(t *testing.T) {
+func TestAnEmbeddedStoreFillsItsDisk(t *testing.T) {
 	harness.Parallel(t)
 	d := newDisk(t, "ext4", 400)
 	e := openEngine(t, d, false)
@@ -154,7 +154,7 @@ func TestAnEmbeddedEngineFillsItsDisk(t *testing.T) {
 	testkit.Eventually(t, "the space of the deleted keys", func() error { return e.Set("a", randomValue()) })
 }
 
-func TestAnotherProgramFillsTheDiskOfAnEmbeddedEngine(t *testing.T) {
+func TestAnotherProgramFillsTheDiskOfAnEmbeddedStore(t *testing.T) {
 	harness.Parallel(t)
 	for _, kind := range []string{"xfs", "ext4"} {
 		d := newDisk(t, kind, 500)

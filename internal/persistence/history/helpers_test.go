@@ -24,7 +24,7 @@ func TestMain(m *testing.M) { testkit.Main(m) }
 
 var allKeys = []byte(keys.KVPrefix)
 
-// testEngine is a History, and an Engine for it that has all versions in memory.
+// testEngine is a History, and a Storage for it that has all versions in memory.
 type testEngine struct {
 	*History
 	stop                 func()

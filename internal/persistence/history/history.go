@@ -1,6 +1,6 @@
 // Package history records the changes of each commit, and reads the past from them: earlier states,
 // the changes for a watch, the log for people, and the index of a time. It decides which records
-// have a history and how long it stays. Package changelog has its files, and an Engine the recent
+// have a history and how long it stays. Package changelog has its files, and a Storage the recent
 // states.
 package history
 
@@ -25,8 +25,8 @@ import (
 // Dir is the name of the directory with the change logs, inside Options.Root.
 const Dir = "history"
 
-// Engine has the recent states, from its GC watermark on. Any goroutine may call its methods.
-type Engine interface {
+// Storage has the recent states, from its GC watermark on. Any goroutine may call its methods.
+type Storage interface {
 	// Published returns the newest index that readers may see.
 	Published() uint64
 	// Watermark returns the GC watermark: the oldest index whose state the engine has. It never
@@ -58,12 +58,12 @@ type Options struct {
 	Observe func(begin time.Time, err error)
 }
 
-// History has the past of an Engine. Any goroutine may read it. Only the one that writes to the
+// History has the past of a Storage. Any goroutine may read it. Only the one that writes to the
 // engine may call Add, Drop, DropPrefixes and Replaced.
 type History struct {
 	opts    Options
 	log     hclog.Logger
-	engine  Engine
+	engine  Storage
 	closing context.Context
 
 	// The registry has its own log, so that flapping checks do not push out the changes of keys.
@@ -95,7 +95,7 @@ type namedLog struct {
 //
 // Recording stops when closing ends, and calls that wait then return its cause. The engine must
 // stay readable until then.
-func Open(closing context.Context, engine Engine, o Options) (_ *History, err error) {
+func Open(closing context.Context, engine Storage, o Options) (_ *History, err error) {
 	o.Limits = o.WithDefaults()
 	h := &History{opts: o, log: o.Logger, engine: engine, closing: closing, logScans: fair.NewPool(maxLogScans)}
 	h.keys = namedLog{name: "keys", eighths: 7}

@@ -21,7 +21,7 @@ func (db *DB) openHistory(eng *engineDir) error {
 	if err != nil {
 		return err
 	}
-	db.history, err = history.Open(db.closing, historyEngine{db}, history.Options{
+	db.history, err = history.Open(db.closing, historyStorage{db}, history.Options{
 		Limits:        db.opts.History.Limits,
 		Root:          db.store.Root(),
 		EncryptionKey: db.opts.EncryptionKey,
@@ -93,20 +93,20 @@ func (u *Update) forHistory() (c history.Commit) {
 	return c
 }
 
-// historyEngine is a DB as a history.Engine.
-type historyEngine struct{ *DB }
+// historyStorage is a DB as a history.Storage.
+type historyStorage struct{ *DB }
 
-// TemporaryBytes implements history.Engine.
-func (e historyEngine) TemporaryBytes() int64 { return e.store.TemporaryBytes() }
+// TemporaryBytes implements history.Storage.
+func (e historyStorage) TemporaryBytes() int64 { return e.store.TemporaryBytes() }
 
-// Newest implements history.Engine.
-func (e historyEngine) Newest() (history.State, error) {
+// Newest implements history.Storage.
+func (e historyStorage) Newest() (history.State, error) {
 	v, err := e.View()
 	return historyState{v}, err
 }
 
-// Record implements history.Engine.
-func (e historyEngine) Record(index uint64, key []byte) ([]byte, uint64, error) {
+// Record implements history.Storage.
+func (e historyStorage) Record(index uint64, key []byte) ([]byte, uint64, error) {
 	eng, err := e.acquire()
 	if err != nil {
 		return nil, 0, err
@@ -127,8 +127,8 @@ func (e historyEngine) Record(index uint64, key []byte) ([]byte, uint64, error) 
 	return record.Value, record.Version, nil
 }
 
-// Records implements history.Engine.
-func (e historyEngine) Records(
+// Records implements history.Storage.
+func (e historyStorage) Records(
 	index uint64, prefix []byte, wanted func([]byte) bool, fn func(key, record []byte) error,
 ) error {
 	eng, err := e.acquire()

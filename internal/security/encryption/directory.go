@@ -106,8 +106,8 @@ func (d *Directory) write(path string, keys *Keys) error {
 	return nil
 }
 
-// Engine returns the key of the storage engine; nil for a nil directory.
-func (d *Directory) Engine() []byte {
+// EngineKey returns the key of the storage engine; nil for a nil directory.
+func (d *Directory) EngineKey() []byte {
 	if d == nil {
 		return nil
 	}

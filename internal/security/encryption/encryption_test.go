@@ -233,7 +233,7 @@ func TestDirectory(t *testing.T) {
 	}
 	same := func(d *Directory) {
 		t.Helper()
-		if d == nil || !bytes.Equal(d.Engine(), first.Engine()) {
+		if d == nil || !bytes.Equal(d.EngineKey(), first.EngineKey()) {
 			t.Fatal("another data key")
 		}
 		sealed := first.Log().Seal(nil, []byte("entry"), nil)

@@ -62,8 +62,8 @@ func (r Round) difference(digest string) string {
 	return fmt.Sprintf("the state at index %d differs from that of %s", r.Index, strings.Join(others, ", "))
 }
 
-// Engine is the part of mvcc.DB that a Comparison reads.
-type Engine interface {
+// Storage is the part of mvcc.DB that a Comparison reads.
+type Storage interface {
 	Digest(ctx context.Context, index uint64) (sum [32]byte, records uint64, err error)
 	Watermark() uint64
 	Published() uint64
@@ -77,8 +77,8 @@ type Engine interface {
 // safe for concurrent use.
 type Comparison struct {
 	Node
-	NodeID string
-	Engine Engine
+	NodeID  string
+	Storage Storage
 	// IsLeader reports whether this node leads, Alone whether it is the only member, and DiskFull
 	// whether its disk has too little free space for a scan.
 	IsLeader, Alone, DiskFull func() bool
@@ -123,7 +123,7 @@ func (c *Comparison) Step(ctx context.Context) {
 
 // mayScan is false while the tables are verified after a start, and while the disk is full: a
 // scan keeps files that a compaction would remove.
-func (c *Comparison) mayScan() bool { return c.Engine.Unverified() == 0 && !c.DiskFull() }
+func (c *Comparison) mayScan() bool { return c.Storage.Unverified() == 0 && !c.DiskFull() }
 
 // scanDue reports whether this node needs a digest at index and can compute it now. After a failed
 // scan it waits for the end of the pause.
@@ -131,7 +131,7 @@ func (c *Comparison) scanDue(index uint64) bool {
 	if index == c.own.Index && (c.own.Digest != "" || time.Now().Before(c.pauseEnd)) {
 		return false
 	}
-	inEngine := index > 0 && c.Engine.Watermark() <= index && index <= c.Engine.Published()
+	inEngine := index > 0 && c.Storage.Watermark() <= index && index <= c.Storage.Published()
 	return inEngine && c.mayScan()
 }
 
@@ -140,7 +140,7 @@ func (c *Comparison) scan(ctx context.Context, index uint64) {
 	limited, cancel := context.WithTimeout(ctx, compareTimeout)
 	defer cancel()
 	begun := time.Now()
-	sum, _, err := c.Engine.Digest(limited, index)
+	sum, _, err := c.Storage.Digest(limited, index)
 	c.own = Report{Index: index}
 	c.pauseEnd = time.Now().Add(max(minComparePause, comparePauseFactor*time.Since(begun)))
 	if err == nil {
@@ -158,7 +158,7 @@ func (c *Comparison) decide(ctx context.Context, round Round) {
 	switch round.majority(c.Voters()) {
 	case own:
 		// The result stays valid while nothing is written.
-		if round.Index != c.agreed || round.Index == c.Engine.Published() {
+		if round.Index != c.agreed || round.Index == c.Storage.Published() {
 			c.agreed = round.Index
 			c.succeed()
 		}
@@ -183,7 +183,7 @@ func (c *Comparison) decide(ctx context.Context, round Round) {
 func (c *Comparison) confirm(ctx context.Context, index uint64) bool {
 	previous := c.outvoted
 	c.outvoted = index
-	if c.Engine.Watermark() > index {
+	if c.Storage.Watermark() > index {
 		return c.agreed < previous && previous < index
 	}
 	own := c.own.Digest
@@ -237,7 +237,7 @@ func (c *Comparison) collect(id string, r Report, mayBegin bool) Round {
 	if end := now.Add(min(r.Pause, comparePauseFactor*compareTimeout)); end.After(c.nextRound) {
 		c.nextRound = end
 	}
-	index := c.Engine.Published()
+	index := c.Storage.Published()
 	roundDue := index != c.round.Index && !now.Before(c.nextRound)
 	if mayBegin && roundDue {
 		c.round = Round{index, map[string]string{}}

@@ -72,7 +72,7 @@ func TestWhichMemberDiverges(t *testing.T) {
 		for i, scans := range tc.scans {
 			id := string(voters[i])
 			members[i] = &Comparison{
-				Node: nodeFor(&evidence[i]), NodeID: id, Engine: &engine{scans},
+				Node: nodeFor(&evidence[i]), NodeID: id, Storage: &engine{scans},
 				IsLeader: func() bool { return i == 0 },
 				Alone:    func() bool { return false },
 				DiskFull: func() bool { return false },
@@ -122,7 +122,7 @@ func TestTheNextRoundConfirmsADifferenceBelowTheWatermark(t *testing.T) {
 		var evidence string
 		round := Round{Digests: map[string]string{"a": majority, "b": majority}}
 		c := &Comparison{
-			Node: nodeFor(&evidence), NodeID: "c", Engine: &busyEngine{engine: engine{scans}},
+			Node: nodeFor(&evidence), NodeID: "c", Storage: &busyEngine{engine: engine{scans}},
 			IsLeader: func() bool { return false },
 			DiskFull: func() bool { return false },
 			Voters:   func() []raft.ServerID { return []raft.ServerID{"a", "b", "c"} },
@@ -142,7 +142,7 @@ func BenchmarkComparisonCost(b *testing.B) {
 	db, err := mvcc.Open(mvcc.Options{Dir: b.TempDir()}, hclog.NewNullLogger())
 	require.NoError(b, err)
 	defer db.Close()
-	c := &Comparison{Node: nodeFor(new(string)), Engine: db}
+	c := &Comparison{Node: nodeFor(new(string)), Storage: db}
 	random := rand.NewChaCha8([32]byte{})
 	for index := uint64(1); index <= 5000; index++ {
 		u := db.NewUpdate(index)

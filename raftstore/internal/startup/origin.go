@@ -271,7 +271,7 @@ func (d *decision) open() (*mvcc.DB, error) {
 	return mvcc.Open(mvcc.Options{
 		Dir:                 d.DataDir,
 		InMemory:            d.DataDir == "",
-		EncryptionKey:       d.keys.Engine(),
+		EncryptionKey:       d.keys.EngineKey(),
 		Badger:              d.Badger,
 		History:             d.History,
 		MaintenanceInterval: d.MaintenanceInterval,

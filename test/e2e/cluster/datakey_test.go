@@ -124,7 +124,7 @@ func steal(t *testing.T, keyFile, dataDir string) stolenKeys {
 func (k stolenKeys) open(t *testing.T, dataDir string) []string {
 	t.Helper()
 	opened := k.openFiles(t, dataDir)
-	if db, err := mvcc.Open(mvcc.Options{Dir: dataDir, EncryptionKey: k.data.Engine()}, nil); err == nil {
+	if db, err := mvcc.Open(mvcc.Options{Dir: dataDir, EncryptionKey: k.data.EngineKey()}, nil); err == nil {
 		require.NoError(t, db.Close())
 		opened = append(opened, "engine")
 	}

@@ -1,4 +1,4 @@
-package engine
+package engineapi
 
 import (
 	"fmt"
@@ -11,7 +11,7 @@ import (
 	"github.com/neogan74/konsul/internal/registry"
 )
 
-// The engine's services are instances whose id is the name, with data that is not
+// An Engine's services are instances whose id is the name, with data that is not
 // interpreted. They live in cluster time, like all others.
 
 // GetService implements persistence.Engine.

@@ -1,4 +1,4 @@
-package engine
+package engineapi
 
 import (
 	"errors"
@@ -22,7 +22,7 @@ var (
 	ErrBadData = errors.New("invalid import data")
 )
 
-// convert converts an error of the store to the engine's own, where it has one.
+// convert converts an error of the store to the Engine's own, where it has one.
 func (e *Engine) convert(err error) error {
 	var limit *command.LimitError
 	switch {

@@ -1,4 +1,4 @@
-package engine
+package engineapi
 
 import (
 	"io"
@@ -65,7 +65,7 @@ func (e *Engine) restore(path string) error {
 	if err != nil {
 		return err
 	}
-	// An embedded engine has no tokens of its own. It keeps those of the file for its next backup.
+	// An embedded store has no tokens of its own. It keeps those of the file for its next backup.
 	_, err = e.store.Restore(ctx, src, raftstore.RestoreOptions{
 		By:      program,
 		Tenant:  fair.System,

@@ -1,12 +1,12 @@
-// Package engine serves programs that embed Konsul. It implements the Engine of server/persistence,
-// which documents the contract; the storage engine itself is in internal/persistence.
+// Package engineapi serves programs that embed Konsul. It implements the interface Engine of
+// server/persistence, which documents the contract. The storage engine is in internal/persistence.
 //
 // Every Engine runs on a raftstore.Store: reads are linearizable, and a write is one log entry. New
-// uses the store of a node, and Open creates a store without ports. See "Embedded engines" in
-// DESIGN.md of package raftstore.
+// uses the store of a node, and Open creates an embedded store, which has no ports. See "Embedded
+// stores" in DESIGN.md of package raftstore.
 //
 // This package is not meant for other modules: its API may change in any release.
-package engine
+package engineapi
 
 import (
 	"context"
@@ -47,9 +47,9 @@ type Engine struct {
 	opts   Options
 	closed atomic.Bool
 
-	// embedded is set if the store belongs to this engine, and has no other members.
+	// embedded is set if the store belongs to this Engine, and has no other members.
 	embedded bool
-	// writing counts the bytes of an embedded engine's writes in progress; see beginWrite.
+	// writing counts the bytes of the writes in progress on an embedded store; see beginWrite.
 	writing *semaphore.Weighted
 }
 

@@ -1,4 +1,4 @@
-package engine
+package engineapi
 
 import (
 	"context"
@@ -9,8 +9,8 @@ import (
 	"github.com/neogan74/konsul/raftstore"
 )
 
-// Open returns an embedded engine, which has its own store in dataDir, or in memory if dataDir is
-// "". backupDir is Options.BackupDir. Errors: those of raftstore.OpenEmbedded, mvcc.ErrLocked,
+// Open returns an Engine on its own embedded store in dataDir, or in memory if dataDir is "".
+// backupDir is Options.BackupDir. Errors: those of raftstore.OpenEmbedded, mvcc.ErrLocked,
 // ErrCorrupt.
 func Open(dataDir, backupDir string, syncWrites bool, log hclog.Logger) (*Engine, error) {
 	store, err := raftstore.OpenEmbedded(dataDir, syncWrites, log)
@@ -43,7 +43,7 @@ func (e *Engine) beginWrite(size int) (end func()) {
 	return func() { e.writing.Release(weight) }
 }
 
-// Close closes the engine. An embedded engine finishes the writes in progress, makes them durable
+// Close closes the Engine. An embedded store finishes the writes in progress, makes them durable
 // and frees its directory. A node keeps running. Close may be called more than once.
 func (e *Engine) Close() error {
 	e.closed.Store(true)
