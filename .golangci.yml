@@ -136,10 +136,16 @@ linters:
         linters: [thelper]
 
 formatters:
-  enable: [gofmt, goimports]
+  enable: [gofmt, goimports, golines]
   settings:
     goimports:
       local-prefixes: [github.com/neogan74/konsul]
+    # tools/style reports the long lines that golines cannot shorten or does not see.
+    golines:
+      max-len: 120
+      tab-len: 4
+      reformat-tags: false
+      chain-split-dots: false
   exclusions:
     generated: strict
 

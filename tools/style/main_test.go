@@ -13,6 +13,8 @@ func TestEachRuleReportsItsProblem(t *testing.T) {
 	)
 	for _, tc := range []struct{ file, text, want string }{
 		{"p/p.go", "package p\n//" + strings.Repeat(" word", 20), "wrap the comment"},
+		{"p/p.go", "package p\n" + strings.Repeat("\t", 28) + "var v = 1", "shorten the line"},
+		{"p/p.go", "package p\nvar v = `" + strings.Repeat("word ", 30) + "`", "shorten the line"},
 		{"p/p.go", "package p; func f() { if a = 1; b {} }", "out of the header"},
 		{"p/p.go", "package p; var v = a && b || c", "parentheses"},
 		{"p/p.go", "package p; func f() { go f() }", "add a TestMain"},
@@ -29,6 +31,20 @@ func TestEachRuleReportsItsProblem(t *testing.T) {
 		})
 		if err != nil || len(problems) != 1 || !strings.Contains(problems[0], tc.want) {
 			t.Errorf("%q: got %q and %v, want one problem with %q", tc.text, problems, err, tc.want)
+		}
+	}
+}
+
+func TestLinesMayHave120ColumnsOrBeUnbreakable(t *testing.T) {
+	long := strings.Repeat("x", 120)
+	for _, source := range []string{
+		strings.Repeat("\t", 27) + `var v = "éé"`,
+		"type T struct {\n\tF int `key:\"f\" doc:\"a " + long + "\"`\n}",
+		"// https://example.com/" + long,
+	} {
+		problems, err := check(fstest.MapFS{"p/p.go": {Data: []byte("package p\n" + source)}})
+		if err != nil || len(problems) > 0 {
+			t.Errorf("%q: got %q and %v, want no problem", source, problems, err)
 		}
 	}
 }

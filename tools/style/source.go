@@ -15,8 +15,10 @@ import (
 var (
 	// prose is a line with only a comment. Indented text and single words, such as URLs, cannot be
 	// wrapped.
-	prose     = regexp.MustCompile(`^\s*//( |  +- )\S+ \S`)
-	leakCheck = regexp.MustCompile(`(?ms)^func TestMain\(.*\b(testkit|harness)\.Main\(`)
+	prose = regexp.MustCompile(`^\s*//( |  +- )\S+ \S`)
+	// unbreakable is a line that ends with a struct tag, or a comment of a single word.
+	unbreakable = regexp.MustCompile(" `(\\w+:\"[^\"]*\" ?)+`$|^\\s*//\\s*\\S+$")
+	leakCheck   = regexp.MustCompile(`(?ms)^func TestMain\(.*\b(testkit|harness)\.Main\(`)
 )
 
 type goPackage struct {
@@ -29,12 +31,7 @@ func (c *checker) checkSource(file, text string) error {
 	if strings.HasSuffix(file, ".pb.go") {
 		return nil
 	}
-	for i, line := range strings.Split(text, "\n") {
-		width := utf8.RuneCountInString(line) + 3*strings.Count(line, "\t")
-		if width > 100 && prose.MatchString(line) {
-			c.report(file, i+1, "wrap the comment at 100 columns; a tab has four")
-		}
-	}
+	c.checkWidths(file, text)
 
 	syntax, err := parser.ParseFile(c.positions, file, text, parser.SkipObjectResolution)
 	if err != nil {
@@ -76,6 +73,20 @@ func (c *checker) checkSource(file, text string) error {
 	}
 	c.packages[path.Dir(file)] = p
 	return nil
+}
+
+// checkWidths reports long lines. The formatter golines cannot shorten all of them, and
+// golangci-lint sees only the files of one module and one set of build tags.
+func (c *checker) checkWidths(file, text string) {
+	for i, line := range strings.Split(text, "\n") {
+		width := utf8.RuneCountInString(line) + 3*strings.Count(line, "\t")
+		switch {
+		case width > 100 && prose.MatchString(line):
+			c.report(file, i+1, "wrap the comment at 100 columns; a tab has four")
+		case width > 120 && !unbreakable.MatchString(line):
+			c.report(file, i+1, "shorten the line to 120 columns; a tab has four")
+		}
+	}
 }
 
 // A reader takes the header of an if or a switch for a test, and overlooks an assignment in it. So
