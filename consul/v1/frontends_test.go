@@ -358,8 +358,8 @@ func TestFrontendsAgreeOnPermissions(t *testing.T) {
 						require.Equal(t, refused, a.Status, "%s: %s", w.name, a.Body)
 						client.expect("web", passing)
 					default:
-						// These requests name only an id. If the caller may write some service, a hidden instance
-						// looks like a missing one.
+						// These requests name only an id. If the caller may write some service, a
+						// hidden instance looks like a missing one.
 						byID := isConsul && w.name != "/v1: register"
 						if byID && strings.Contains(tc.rules, "write") {
 							refused = http.StatusNotFound

@@ -119,8 +119,8 @@ func TestRealClusterWithoutQuorum(t *testing.T) {
 		c.Nodes[1].Stop()
 		s := servers[2]
 		put := s.Put("/kv/a", "y")
-		// The first election decides: a write that a leader may have received has an unknown outcome
-		// (504), and any other finds no leader (503).
+		// The first election decides: a write that a leader may have received has an unknown
+		// outcome (504), and any other finds no leader (503).
 		if put.Status != 503 && put.Status != 504 {
 			t.Fatalf("%d %s", put.Status, put.Body)
 		}

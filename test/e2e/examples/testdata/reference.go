@@ -63,7 +63,14 @@ func printError(_ any, err error) { fmt.Println(err) }
 
 func main() {
 	check(os.Chdir(os.Args[1]))
-	cfg := persistence.Config{Enabled: true, Type: "badger", DataDir: "./data", BackupDir: "./backups", SyncWrites: true, WALEnabled: true}
+	cfg := persistence.Config{
+		Enabled:    true,
+		Type:       "badger",
+		DataDir:    "./data",
+		BackupDir:  "./backups",
+		SyncWrites: true,
+		WALEnabled: true,
+	}
 	e := must(persistence.NewEngine(cfg, hclog.NewNullLogger()))
 	printError(persistence.NewBadgerEngine("./data", true, nil))
 	printError(e.Get("a"))

@@ -40,7 +40,11 @@ func indexOf(r *http.Response) *Index {
 func TestCalls(t *testing.T) {
 	ctx := t.Context()
 	admin := connect(*must(connect("").CreateFirstTokenWithResponse(ctx)).JSON201.Secret)
-	rules := Rules{Keys: &map[string]Level{"app/": "write"}, Services: &map[string]Level{"web": "write"}, Sessions: new(Level("write"))}
+	rules := Rules{
+		Keys:     &map[string]Level{"app/": "write"},
+		Services: &map[string]Level{"web": "write"},
+		Sessions: new(Level("write")),
+	}
 	must(admin.PutPolicyWithResponse(ctx, "app", nil, PolicyDefinition{Rules: &rules}))
 	c := connect(*must(admin.CreateTokenWithResponse(ctx, NewToken{Policies: &[]string{"app"}})).JSON201.Secret)
 	get := func(key string, params *GetKeyParams) Entry {
@@ -48,7 +52,8 @@ func TestCalls(t *testing.T) {
 	}
 
 	t.Run("tokens", func(t *testing.T) {
-		require.EqualValues(t, "unauthenticated", must(connect("").GetKeyWithResponse(ctx, "app/a", nil)).JSONDefault.Code)
+		require.EqualValues(t, "unauthenticated",
+			must(connect("").GetKeyWithResponse(ctx, "app/a", nil)).JSONDefault.Code)
 		require.EqualValues(t, "forbidden", must(c.GetKeyWithResponse(ctx, "other", nil)).JSONDefault.Code)
 	})
 
@@ -87,7 +92,8 @@ func TestCalls(t *testing.T) {
 		require.EqualValues(t, 1, *results[3].Count)
 
 		require.False(t, must(c.DeleteKeyWithResponse(ctx, "app/db/host", nil)).JSON200.Deleted)
-		require.Zero(t, *must(c.DeletePrefixWithResponse(ctx, &DeletePrefixParams{Prefix: list.Prefix})).JSON200.Deleted)
+		require.Zero(t,
+			*must(c.DeletePrefixWithResponse(ctx, &DeletePrefixParams{Prefix: list.Prefix})).JSON200.Deleted)
 	})
 
 	t.Run("batches and bulk requests", func(t *testing.T) {
@@ -124,7 +130,8 @@ func TestCalls(t *testing.T) {
 
 	t.Run("a transaction under a lock", func(t *testing.T) {
 		session := must(c.CreateSessionWithResponse(ctx, nil, NewSession{})).JSON201.Id
-		lock := must(c.PutKeyWithResponse(ctx, "app/lock", &PutKeyParams{Acquire: &session, Wait: new("1m")}, Put{Value: "me"})).JSON200
+		lock := must(c.PutKeyWithResponse(ctx, "app/lock", &PutKeyParams{Acquire: &session, Wait: new("1m")},
+			Put{Value: "me"})).JSON200
 		guard := Comparison{Key: "app/lock", Target: "lock_index", Op: "="}
 		require.NoError(t, guard.Value.FromIndex(*lock.LockIndex))
 		txn := Txn{Compare: &[]Comparison{guard}, Then: &[]Operation{{Op: "add", Key: "app/n", Delta: new(int64(5))}}}
