@@ -20,7 +20,7 @@ import (
 var (
 	// ErrBadPath means that a name does not refer to a file in the backup directory. It is
 	// wrapped with the reason.
-	ErrBadPath = errors.New("not a path in the backup directory")
+	ErrBadPath = errors.New("not a usable path for a backup")
 	// ErrNotFound means that there is no such backup.
 	ErrNotFound = errors.New("no such backup")
 	// ErrExists means that a file has the name and that replacing it was not requested.
@@ -57,7 +57,7 @@ func (d *Dir) Shown(name string) string { return d.path + "/" + name }
 // ErrBadPath.
 func (d *Dir) Resolve(path string) (string, error) {
 	bad := func(why string) (string, error) {
-		return "", fmt.Errorf("%w (%s): %q %s", ErrBadPath, d.path, path, why)
+		return "", fmt.Errorf("%w in %s: %q %s", ErrBadPath, d.path, path, why)
 	}
 	switch {
 	case path == "":
