@@ -111,6 +111,8 @@ linters:
           list-mode: strict
           allow:
             - $gostd
+            - google.golang.org/protobuf
+            - github.com/planetscale/vtprotobuf/protohelpers
             - github.com/neogan74/konsul/client/wire
             - github.com/neogan74/konsul/client/apicall
             - github.com/neogan74/konsul/client/clientenv

@@ -60,9 +60,10 @@ lint: ## formatting, vet, the rules for imports and for style
 	! gofmt -l . | grep .
 
 generate: ## the .pb.go files and docs/reference/cli.md; needs protoc
-	go build -o bin/ google.golang.org/protobuf/cmd/protoc-gen-go
-	protoc --plugin=bin/protoc-gen-go --go_out=paths=source_relative:. $$(find fsm internal -name '*.proto')
-	protoc --plugin=bin/protoc-gen-go --go_out='paths=source_relative,Mkv.proto=./kvpb:test/api/kvpb' -I client/wire/kvproto kv.proto
+	go build -o bin/ tool
+	protoc --plugin=bin/protoc-gen-go --go_out=paths=source_relative:. $$(find client fsm internal -name '*.proto')
+	protoc --plugin=bin/protoc-gen-go-vtproto --go-vtproto_out=paths=source_relative,features=marshal+unmarshal+size:. \
+	  client/wire/kvproto/kv.proto
 	go test -run '^TestTheCommandReferenceIsCurrent$$' ./cmd/konsul -update
 
 bench: build bin/etcd ## compare with a current etcd, which it builds; ARGS has options

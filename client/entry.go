@@ -3,6 +3,7 @@ package client
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"time"
 
@@ -109,27 +110,41 @@ func (e *Entry) fromJSON(j *entryJSON) error {
 	return nil
 }
 
-func (e *Entry) fromProtobuf(message []byte) error {
-	p, err := kvproto.DecodeEntry(message)
-	if err != nil {
-		return err
+func entryFromProtobuf(m *kvproto.Entry) Entry {
+	e := Entry{
+		Key:         string(m.Key),
+		Value:       m.Value,
+		CreateIndex: m.CreateIndex,
+		ModifyIndex: m.ModifyIndex,
+		Flags:       m.Flags,
+		LockIndex:   m.LockIndex,
+		Session:     m.Session,
+		ExpiresIn:   time.Duration(m.GetExpiresInNanos()),
+		Author:      m.Author,
 	}
-	*e = Entry{
-		Key: string(p.Key), Value: p.Value, CreateIndex: p.CreateIndex, ModifyIndex: p.ModifyIndex, Flags: p.Flags,
-		LockIndex: p.LockIndex, Session: p.Session, ExpiresIn: p.ExpiresIn, Time: p.Time, Author: p.Author,
+	if e.Value == nil {
+		e.Value = []byte{}
 	}
-	return nil
+	if m.TimeMicros != 0 {
+		e.Time = time.UnixMicro(m.TimeMicros).UTC()
+	}
+	return e
 }
 
 // getResponse is the response to GET /kv/{key}.
 type getResponse struct{ Entry }
 
-// DecodeProtobuf implements apicall.ProtobufDecoder.
-func (g *getResponse) DecodeProtobuf(resp *kvproto.Response) error {
-	if len(resp.Messages) != 1 {
-		return fmt.Errorf("%d entries for one key", len(resp.Messages))
+// NewProtobuf implements apicall.ProtobufResult.
+func (*getResponse) NewProtobuf() kvproto.Response { return new(kvproto.GetResponse) }
+
+// FromProtobuf implements apicall.ProtobufResult.
+func (g *getResponse) FromProtobuf(resp kvproto.Response) error {
+	entry := resp.(*kvproto.GetResponse).Entry
+	if entry == nil {
+		return errors.New("it has no entry")
 	}
-	return g.fromProtobuf(resp.Messages[0])
+	g.Entry = entryFromProtobuf(entry)
+	return nil
 }
 
 // textValue is a value in the items of a request: a string, or {"encoding":"base64","value":...}.

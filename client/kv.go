@@ -7,6 +7,7 @@ import (
 
 	"github.com/neogan74/konsul/client/apicall"
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/client/wire/kvproto"
 )
 
 // PutResult is the result of a put.
@@ -24,7 +25,8 @@ func (c *Client) Get(ctx context.Context, key string, options ...ReadOption) (En
 	if err := checkKey(key); err != nil {
 		return Entry{}, err
 	}
-	req := &request{Method: http.MethodGet, Path: keyPath(key), BulkOp: "get", Key: key}
+	req := &request{Method: http.MethodGet, Path: keyPath(key)}
+	req.BulkOp = kvproto.Op{Op: "get", Key: []byte(key)}
 	found, err := fetch[getResponse](ctx, c, req.applyRead(options))
 	if err != nil {
 		return Entry{}, err
@@ -56,7 +58,8 @@ func (c *Client) Add(ctx context.Context, key string, delta int64, options ...Wr
 	if err := checkKey(key); err != nil {
 		return 0, err
 	}
-	req := &request{Method: http.MethodPost, Path: "/add", BulkOp: "add", Key: key}
+	req := &request{Method: http.MethodPost, Path: "/add"}
+	req.BulkOp = kvproto.Op{Op: "add", Key: []byte(key), Delta: &delta}
 	req.set("key", key)
 	req.set("delta", strconv.FormatInt(delta, 10))
 	result, err := fetch[OpResult](ctx, c, req.applyWrite(options))
@@ -110,11 +113,9 @@ func (c *Client) put(ctx context.Context, key string, value []byte, options []Wr
 	if err := checkKey(key); err != nil {
 		return PutResult{}, err
 	}
-	req := (&request{
-		Method: http.MethodPut, Path: keyPath(key), Body: value, ContentType: "application/octet-stream",
-		BulkOp: "set", Key: key,
-	}).applyWrite(options)
-	return fetch[PutResult](ctx, c, req)
+	req := &request{Method: http.MethodPut, Path: keyPath(key), Body: value, ContentType: "application/octet-stream"}
+	req.BulkOp = kvproto.Op{Op: "set", Key: []byte(key), Value: value}
+	return fetch[PutResult](ctx, c, req.applyWrite(options))
 }
 
 // Delete removes a key and reports whether it existed. Options: CAS, Message, IdempotencyKey,
@@ -123,11 +124,12 @@ func (c *Client) Delete(ctx context.Context, key string, options ...WriteOption)
 	if err := checkKey(key); err != nil {
 		return false, err
 	}
-	req := (&request{Method: http.MethodDelete, Path: keyPath(key), BulkOp: "delete", Key: key}).applyWrite(options)
+	req := &request{Method: http.MethodDelete, Path: keyPath(key)}
+	req.BulkOp = kvproto.Op{Op: "delete", Key: []byte(key)}
 	var result struct {
 		Deleted bool `json:"deleted"`
 	}
-	err := c.call(ctx, req, &result)
+	err := c.call(ctx, req.applyWrite(options), &result)
 	return result.Deleted, err
 }
 

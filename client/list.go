@@ -162,18 +162,23 @@ type pageBody struct {
 	values bool // the request asks for entries
 }
 
-// DecodeProtobuf implements apicall.ProtobufDecoder. As with JSON, an empty list is not nil.
-func (p *pageBody) DecodeProtobuf(resp *kvproto.Response) error {
-	p.Next = resp.Next
+// NewProtobuf implements apicall.ProtobufResult.
+func (*pageBody) NewProtobuf() kvproto.Response { return new(kvproto.Page) }
+
+// FromProtobuf implements apicall.ProtobufResult. As with JSON, an empty list is not nil.
+func (p *pageBody) FromProtobuf(resp kvproto.Response) error {
+	page := resp.(*kvproto.Page)
+	p.Next = page.Next
 	if !p.values {
-		p.Keys = append([]string{}, resp.Keys...)
+		p.Keys = make([]string, len(page.Keys))
+		for i, key := range page.Keys {
+			p.Keys[i] = string(key)
+		}
 		return nil
 	}
-	p.Entries = make([]Entry, len(resp.Messages))
-	for i, message := range resp.Messages {
-		if err := p.Entries[i].fromProtobuf(message); err != nil {
-			return err
-		}
+	p.Entries = make([]Entry, len(page.Entries))
+	for i, entry := range page.Entries {
+		p.Entries[i] = entryFromProtobuf(entry)
 	}
 	return nil
 }

@@ -109,18 +109,27 @@ func Wait(index uint64, wait time.Duration) ReadOption {
 // CAS writes only if the key's ModifyIndex is index; 0 = only if the key is absent.
 // Otherwise the error is ErrCASConflict. For Put, Add and Delete.
 func CAS(index uint64) WriteOption {
-	return writeOption(func(r *request) { r.setUint("cas", index) })
+	return writeOption(func(r *request) {
+		r.setUint("cas", index)
+		r.BulkOp.Cas = &index
+	})
 }
 
 // Flags is a number that is stored with the entry, for the client's own use. For Put.
 func Flags(flags uint64) WriteOption {
-	return writeOption(func(r *request) { r.setUint("flags", flags) })
+	return writeOption(func(r *request) {
+		r.setUint("flags", flags)
+		r.BulkOp.Flags = flags
+	})
 }
 
 // TTL is how long the key exists; without it, until it is deleted. Each put sets or removes it. For
 // Put and Acquire, and for Add if the key has no TTL.
 func TTL(d time.Duration) WriteOption {
-	return writeOption(func(r *request) { r.set("ttl", d.String()) })
+	return writeOption(func(r *request) {
+		r.set("ttl", d.String())
+		r.BulkOp.TtlNanos = int64(d)
+	})
 }
 
 // Message says why keys change. The log of changes shows it to everyone who may read one of the

@@ -10,8 +10,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/client/wire/kvproto"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
-	"github.com/neogan74/konsul/test/api/kvpb"
 )
 
 // sameBody compares a body with JSON, or with a transaction in protobuf's text format.
@@ -22,7 +22,7 @@ func sameBody(t *testing.T, header http.Header, body, want string) {
 		return
 	}
 	require.Equal(t, "application/protobuf", header.Get("Content-Type"))
-	var got, wanted kvpb.Txn
+	var got, wanted kvproto.Txn
 	require.NoError(t, proto.Unmarshal([]byte(body), &got))
 	require.NoError(t, prototext.Unmarshal([]byte(want), &wanted))
 	require.Equal(t, wanted.String(), got.String())
@@ -31,7 +31,7 @@ func sameBody(t *testing.T, header http.Header, body, want string) {
 // A proxy may end a response properly although the node has not.
 func TestAListThatIsCutOffIsReadAgain(t *testing.T) {
 	const laterFields = "\x60\x01" + "\x6a\x01x" + "\x71abcdefgh" + "\x85\x01abcd" // one of each wire type
-	entry := &kvpb.Entry{
+	entry := &kvproto.Entry{
 		Key: []byte("\xff"), Value: []byte("\x00"), CreateIndex: 1, ModifyIndex: 2, Flags: 3, LockIndex: 4,
 		Session: "s", ExpiresInNanos: new(int64(5)), TimeMicros: 6, Author: "a",
 	}
@@ -40,7 +40,7 @@ func TestAListThatIsCutOffIsReadAgain(t *testing.T) {
 		Key: "\xff", Value: []byte("\x00"), CreateIndex: 1, ModifyIndex: 2, Flags: 3, LockIndex: 4,
 		Session: "s", ExpiresIn: 5, Time: time.UnixMicro(6).UTC(), Author: "a",
 	}, {Key: "empty", Value: []byte{}}}
-	page := &kvpb.Page{Entries: []*kvpb.Entry{entry, {Key: []byte("empty")}}, Next: "n", Complete: true}
+	page := &kvproto.Page{Entries: []*kvproto.Entry{entry, {Key: []byte("empty")}}, Next: "n", Complete: true}
 	whole, err := proto.MarshalOptions{}.MarshalAppend([]byte(laterFields), page)
 	require.NoError(t, err)
 

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/client/apicall"
 	"github.com/neogan74/konsul/client/wire/kvproto"
 )
 
@@ -167,15 +167,19 @@ type TxnResult struct {
 // Commit runs the transaction. A condition that does not hold is not an error: check
 // TxnResult.Succeeded. Options: Message, IdempotencyKey, WithMeta.
 func (t *Txn) Commit(ctx context.Context, options ...WriteOption) (TxnResult, error) {
-	body, err := t.encode()
+	txn, err := t.protobuf()
 	if err != nil {
 		return TxnResult{}, err
+	}
+	body, err := txn.MarshalVT()
+	if err != nil {
+		return TxnResult{}, apicall.BadRequest("encoding the transaction: %v", err)
 	}
 	req := &request{Method: "POST", Path: "/txn", Body: body, ContentType: kvproto.ContentType}
 	// A batch cannot return values, and its other calls must not wait for a large deletion.
 	goesAlone := func(op Op) bool { return op.kind == "get" || op.kind == "delete_prefix" }
 	if !slices.ContainsFunc(t.then, goesAlone) && !slices.ContainsFunc(t.els, goesAlone) {
-		req.BulkOp = "txn"
+		req.BulkOp = kvproto.Op{Op: "txn", Txn: txn}
 	}
 	result, err := fetch[TxnResult](ctx, t.client, req.applyWrite(options))
 	if err != nil || result.Succeeded {
@@ -197,37 +201,51 @@ func (c *Client) CommitJSON(ctx context.Context, doc []byte, options ...WriteOpt
 	return fetch[TxnResult](ctx, c, req.applyWrite(options))
 }
 
-// encode returns the message Txn.
-func (t *Txn) encode() ([]byte, error) {
-	body := make([]byte, 0, 128)
+func (t *Txn) protobuf() (txn *kvproto.Txn, err error) {
+	txn = new(kvproto.Txn)
 	for _, cmp := range t.compare {
 		if err := checkKey(cmp.key); err != nil {
 			return nil, err
 		}
-		body = kvproto.AppendCompare(body, cmp.key, cmp.target, cmp.op, cmp.value)
+		txn.Compare = append(txn.Compare, cmp.protobuf())
 	}
-	body, err := appendOps(body, t.then, kvproto.AppendThen)
+	txn.Then, err = protobufOps(t.then)
 	if err != nil {
 		return nil, err
 	}
-	return appendOps(body, t.els, kvproto.AppendElse)
+	txn.Else, err = protobufOps(t.els)
+	return txn, err
 }
 
-func appendOps(dst []byte, ops []Op, appendOp func([]byte, *wire.Op) []byte) ([]byte, error) {
-	for _, op := range ops {
+func (c Compare) protobuf() *kvproto.Compare {
+	m := &kvproto.Compare{Key: []byte(c.key), Target: c.target, Op: c.op}
+	switch value := c.value.(type) {
+	case []byte:
+		m.Operand = &kvproto.Compare_Value{Value: value}
+	case uint64:
+		m.Operand = &kvproto.Compare_Index{Index: value}
+	case bool:
+		m.Operand = &kvproto.Compare_Exists{Exists: value}
+	}
+	return m
+}
+
+func protobufOps(ops []Op) ([]*kvproto.Op, error) {
+	messages := make([]*kvproto.Op, len(ops))
+	for i, op := range ops {
 		if err := checkKey(op.key); err != nil {
 			return nil, err
 		}
-		dst = appendOp(dst, &wire.Op{
-			Op:           op.kind,
-			EncodedKey:   wire.EncodedKey{Key: []byte(op.key)},
-			EncodedValue: wire.EncodedValue{Value: op.value},
-			CAS:          op.cas,
-			Flags:        op.flags,
-			TTL:          wire.Duration(op.ttl),
-			Session:      op.session,
-			Delta:        op.delta,
-		})
+		messages[i] = &kvproto.Op{
+			Op:       op.kind,
+			Key:      []byte(op.key),
+			Value:    op.value,
+			Cas:      op.cas,
+			Flags:    op.flags,
+			TtlNanos: int64(op.ttl),
+			Session:  op.session,
+			Delta:    op.delta,
+		}
 	}
-	return dst, nil
+	return messages, nil
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/internal/kvjson"
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/client/wire/kvproto"
 	"github.com/neogan74/konsul/internal/jsonwire"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/security/acl"
@@ -84,7 +85,7 @@ func sendEntry(r *api.Request, entry *record.KV) error {
 		if err := pushProtobufEntry(r, r.Key, entry); err != nil {
 			return err
 		}
-		return endProtobuf(r)
+		return endProtobuf(r, &kvproto.GetResponse{Complete: true})
 	}
 	if err := kvjson.Entry(r, r.Key, entry, r.Push); err != nil {
 		return err

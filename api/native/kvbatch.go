@@ -138,6 +138,9 @@ func (h kvHandlers) batchGet(r *api.Request) error {
 			return err
 		}
 	}
-	r.Out = append(jsonwire.AppendUintField(endNames(r.Out, text), `,"index":`, res.Index()), '}')
+	r.Out = jsonwire.Close(append(r.Out, ']'), struct {
+		KeysEncoding string `json:"keys_encoding,omitzero"`
+		Index        uint64 `json:"index"`
+	}{encodingOfNames(text), res.Index()})
 	return r.End()
 }

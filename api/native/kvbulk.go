@@ -57,8 +57,8 @@ func readBulk(r *api.Request) ([]wire.BulkOp, error) {
 	if r.HTTP().Header["Idempotency-Key"] != nil {
 		return nil, apierror.BadRequest("this request takes no Idempotency-Key: put idempotency_key into its body")
 	}
-	var in wire.Bulk
-	if err := readOperations(r, &in, kvproto.CountBulk, kvproto.DecodeBulk); err != nil {
+	in, err := readOperations(r, new(kvproto.Bulk), bulkFromProtobuf)
+	if err != nil {
 		return nil, err
 	}
 	if len(in.Ops) == 0 {

@@ -15,6 +15,8 @@ type bulkResults struct {
 	protobuf bool
 	count    int    // of the results in JSON
 	body     []byte // the JSON inside the last result in protobuf
+	// get has the last result of a get in protobuf. Reusing it saves five allocations.
+	get *kvproto.BulkResults
 }
 
 // bodyFunc appends the JSON of a result to the response. It calls push between its parts.
@@ -30,7 +32,7 @@ func beginResults(r *api.Request) *bulkResults {
 
 func (out *bulkResults) end() error {
 	if out.protobuf {
-		return endProtobuf(out.r)
+		return endProtobuf(out.r, &kvproto.BulkResults{Complete: true})
 	}
 	out.r.Out = append(out.r.Out, `]}`...)
 	return out.r.End()
@@ -42,9 +44,15 @@ func (out *bulkResults) pushGet(outcome api.Failure, key []byte, rec *record.KV)
 	if !out.protobuf || outcome.Error != nil {
 		return out.push(r.Caller(), outcome, func(push func() error) error { return kvjson.Entry(r, key, rec, push) })
 	}
-	entry := protobufEntry(r, key, rec)
-	r.Out = kvproto.BeginEntryResult(r.Out, outcomeOf(r.Caller(), outcome), &entry)
-	return pushContent(r, entry.Value)
+	if out.get == nil {
+		body := &kvproto.BulkResult_Entry{Entry: new(kvproto.Entry)}
+		out.get = &kvproto.BulkResults{Results: []*kvproto.BulkResult{{Body: body}}}
+	}
+	result := out.get.Results[0]
+	headOf(r.Caller(), outcome).copyTo(result)
+	setEntry(result.GetEntry(), r, key, rec)
+	result.GetEntry().Value = rec.Value // at most wire.MaxBulkValue, so it needs no pieces
+	return pushProtobuf(r, out.get)
 }
 
 // push appends a result whose body is JSON. It calls body only if the operation has succeeded.
@@ -56,22 +64,16 @@ func (out *bulkResults) push(c *service.Caller, outcome api.Failure, body bodyFu
 		}
 	}
 	if out.protobuf {
-		return out.pushAsProtobuf(outcomeOf(c, outcome), body)
+		return out.pushAsProtobuf(headOf(c, outcome), body)
 	}
-	return out.pushAsJSON(outcomeOf(c, outcome), body)
+	return out.pushAsJSON(headOf(c, outcome), body)
 }
 
-func (out *bulkResults) pushAsJSON(outcome kvproto.Outcome, body bodyFunc) error {
+func (out *bulkResults) pushAsJSON(head resultHead, body bodyFunc) error {
 	r := out.r
 	r.Out = append(r.Out, jsonwire.Comma(out.count)...)
 	out.count++
-	r.Out = jsonwire.AppendUintField(r.Out, `{"status":`, uint64(outcome.Status))
-	if outcome.Index > 0 {
-		r.Out = jsonwire.AppendUintField(r.Out, `,"index":`, outcome.Index)
-	}
-	if outcome.RetryAfter > 0 {
-		r.Out = jsonwire.AppendUintField(r.Out, `,"retry_after":`, uint64(outcome.RetryAfter))
-	}
+	r.Out = jsonwire.Open(r.Out, &head)
 	r.Out = append(r.Out, `,"body":`...)
 	if err := body(r.Push); err != nil {
 		return err
@@ -81,7 +83,7 @@ func (out *bulkResults) pushAsJSON(outcome kvproto.Outcome, body bodyFunc) error
 }
 
 // pushAsProtobuf collects the body, because its length precedes it. The body has no stored values.
-func (out *bulkResults) pushAsProtobuf(outcome kvproto.Outcome, body bodyFunc) error {
+func (out *bulkResults) pushAsProtobuf(head resultHead, body bodyFunc) error {
 	r := out.r
 	unsent := r.Out
 	r.Out = out.body[:0]
@@ -89,18 +91,36 @@ func (out *bulkResults) pushAsProtobuf(outcome kvproto.Outcome, body bodyFunc) e
 		return err
 	}
 	out.body = r.Out
-	r.Out = kvproto.BeginJSONResult(unsent, outcome, len(out.body))
+	r.Out = unsent
+	var result kvproto.BulkResult
+	head.copyTo(&result)
+	space := beginElement(r, result.SizeVT(), resultJSONField, len(out.body))
+	if _, err := result.MarshalToSizedBufferVT(space); err != nil {
+		return err
+	}
 	return pushContent(r, out.body)
 }
 
-// outcomeOf returns the fields that precede the body of a result, in both encodings.
-func outcomeOf(c *service.Caller, outcome api.Failure) kvproto.Outcome {
-	o := kvproto.Outcome{Status: outcome.Status}
+// resultHead has the fields that precede the body of a result.
+type resultHead struct {
+	Status     int    `json:"status"`
+	Index      uint64 `json:"index,omitzero"`
+	RetryAfter int    `json:"retry_after,omitzero"`
+}
+
+func headOf(c *service.Caller, outcome api.Failure) resultHead {
+	head := resultHead{Status: outcome.Status}
 	if position, ok := c.Position(); ok {
-		o.Index = position.Index
+		head.Index = position.Index
 	}
 	if outcome.Error != nil {
-		o.RetryAfter = outcome.RetryAfter
+		head.RetryAfter = outcome.RetryAfter
 	}
-	return o
+	return head
+}
+
+func (h resultHead) copyTo(result *kvproto.BulkResult) {
+	result.Status = uint32(h.Status)
+	result.Index = h.Index
+	result.RetryAfter = uint32(h.RetryAfter)
 }

@@ -36,10 +36,11 @@ func (h kvHandlers) diff(r *api.Request) error {
 	if err != nil {
 		return err
 	}
-	r.Out = jsonwire.AppendUintField(r.Out, `],"from":`, page.From)
-	r.Out = jsonwire.AppendUintField(r.Out, `,"to":`, page.To)
-	r.Out = appendNext(r.Out, page.Next)
-	return r.End()
+	return endDifferences(r, struct {
+		From uint64  `json:"from"`
+		To   uint64  `json:"to"`
+		Next *string `json:"next"`
+	}{page.From, page.To, cursorOrNil(page.Next)})
 }
 
 // apply handles POST /apply.
@@ -59,12 +60,7 @@ func (h kvHandlers) apply(r *api.Request) error {
 
 // endDifferences closes the array that begins a response, and adds the fields of result.
 func endDifferences(r *api.Request, result any) error {
-	object, err := jsonbody.Append(nil, result)
-	if err != nil {
-		return err
-	}
-	r.Out = append(r.Out, "],"...)
-	r.Out = append(r.Out, object[len("{"):]...)
+	r.Out = jsonwire.Close(append(r.Out, ']'), result)
 	return r.End()
 }
 
@@ -116,6 +112,14 @@ func readApply(r *api.Request) (kv.ApplyOptions, error) {
 	return o, nil
 }
 
+// differenceHead has the fields of a difference that precede its entries.
+type differenceHead struct {
+	wire.EncodedKey
+	Kind  string `json:"kind"`
+	Index uint64 `json:"index,omitzero"`
+	kvjson.Change
+}
+
 // differenceWriter streams the elements of an array of differences.
 type differenceWriter struct {
 	r             *api.Request
@@ -127,12 +131,11 @@ func (w *differenceWriter) push(d kv.Difference) error {
 	r := w.r
 	r.Out = append(r.Out, jsonwire.Comma(w.count)...)
 	w.count++
-	r.Out = kvjson.AppendKey(append(r.Out, '{'), d.Key)
-	r.Out = jsonwire.AppendStringField(r.Out, `,"kind":`, d.Kind())
+	head := differenceHead{EncodedKey: wire.KeyOf(d.Key), Kind: d.Kind(), Index: d.Last.Index}
 	if d.Last.Index > 0 {
-		r.Out = jsonwire.AppendUintField(r.Out, `,"index":`, d.Last.Index)
-		r.Out = kvjson.AppendTimeAndAuthor(r.Out, d.Last.Time, d.Last.Author)
+		head.Change = kvjson.ChangeOf(d.Last.Time, d.Last.Author)
 	}
+	r.Out = jsonwire.Open(r.Out, &head)
 	if w.before && d.Before != nil {
 		r.Out = append(r.Out, `,"before":`...)
 		if err := kvjson.Entry(r, d.Key, d.Before, r.Push); err != nil {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/internal/kvjson"
+	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/client/wire/kvproto"
 	"github.com/neogan74/konsul/internal/jsonwire"
 	"github.com/neogan74/konsul/internal/persistence/record"
@@ -57,14 +58,12 @@ func (h kvHandlers) listProtobuf(r *api.Request, read service.ReadOptions, o kv.
 		if o.Values {
 			return pushProtobufEntry(r, key, entry)
 		}
-		r.Out = kvproto.AppendKey(r.Out, key)
-		return pushProtobuf(r)
+		return pushProtobuf(r, &kvproto.Page{Keys: [][]byte{key}})
 	})
 	if err != nil {
 		return err
 	}
-	r.Out = kvproto.AppendNext(r.Out, toCursor(next))
-	return endProtobuf(r)
+	return endProtobuf(r, &kvproto.Page{Next: string(toCursor(next)), Complete: true})
 }
 
 // listKeys reads all keys of the page before it sends them, because they are all sent as text or
@@ -94,7 +93,7 @@ func (h kvHandlers) listKeys(r *api.Request, read service.ReadOptions, o kv.List
 			return err
 		}
 	}
-	r.Out = appendNext(endNames(r.Out, text), next)
+	r.Out = jsonwire.Close(append(r.Out, ']'), pageEnd{encodingOfNames(text), cursorOrNil(next)})
 	return r.End()
 }
 
@@ -106,12 +105,18 @@ func appendName(dst, key []byte, text bool) []byte {
 	return jsonwire.AppendBase64(dst, key)
 }
 
-// endNames ends an array of appendName.
-func endNames(dst []byte, text bool) []byte {
+// encodingOfNames returns the field keys_encoding for the keys of appendName.
+func encodingOfNames(text bool) string {
 	if text {
-		return append(dst, ']')
+		return ""
 	}
-	return append(dst, `],"keys_encoding":"base64"`...)
+	return wire.Base64
+}
+
+// folderEntry is a name in a list of entries that stands for several keys.
+type folderEntry struct {
+	wire.EncodedKey
+	Prefix bool `json:"prefix"`
 }
 
 // listEntries streams, because a page with values has up to 8 MiB.
@@ -122,7 +127,7 @@ func (h kvHandlers) listEntries(r *api.Request, read service.ReadOptions, o kv.L
 		r.Out = append(r.Out, jsonwire.Comma(n)...)
 		n++
 		if entry == nil {
-			r.Out = append(kvjson.AppendKey(append(r.Out, '{'), key), `,"prefix":true}`...)
+			r.Out = jsonwire.Append(r.Out, folderEntry{wire.KeyOf(key), true})
 		} else if err := kvjson.Entry(r, key, entry, r.Push); err != nil {
 			return err
 		}
@@ -131,16 +136,22 @@ func (h kvHandlers) listEntries(r *api.Request, read service.ReadOptions, o kv.L
 	if err != nil {
 		return err
 	}
-	r.Out = appendNext(append(r.Out, ']'), next)
+	r.Out = jsonwire.Close(append(r.Out, ']'), pageEnd{Next: cursorOrNil(next)})
 	return r.End()
 }
 
-// appendNext ends a list with the cursor of the next page.
-func appendNext(dst, next []byte) []byte {
+// pageEnd has the fields that follow the elements of a page.
+type pageEnd struct {
+	KeysEncoding string  `json:"keys_encoding,omitzero"`
+	Next         *string `json:"next"`
+}
+
+// cursorOrNil returns the field next of a page, which is null on the last one.
+func cursorOrNil(next []byte) *string {
 	if next == nil {
-		return append(dst, `,"next":null}`...)
+		return nil
 	}
-	return append(jsonwire.AppendString(append(dst, `,"next":`...), toCursor(next)), '}')
+	return new(string(toCursor(next)))
 }
 
 // toCursor returns a key as text for the parameter after. That is the key itself, or

@@ -42,22 +42,21 @@ func (h kvHandlers) changes(r *api.Request) error {
 			return err
 		}
 	}
-	r.Out = jsonwire.AppendUintField(r.Out, `],"oldest_index":`, log.Oldest)
+	end := logEnd{OldestIndex: log.Oldest, Noise: log.Noise, Incomplete: log.Incomplete, Next: log.Next}
 	if !log.OldestTime.IsZero() {
-		r.Out = jsonwire.AppendStringField(r.Out, `,"oldest_time":`, wire.FormatTime(log.OldestTime))
+		end.OldestTime = wire.FormatTime(log.OldestTime)
 	}
-	if len(log.Noise) > 0 {
-		r.Out = append(r.Out, `,"noise":`...)
-		r.Out = jsonwire.Append(r.Out, log.Noise)
-	}
-	if log.Incomplete {
-		r.Out = append(r.Out, `,"incomplete":true`...)
-	}
-	if log.Next != "" {
-		r.Out = jsonwire.AppendStringField(r.Out, `,"next":`, log.Next)
-	}
-	r.Out = append(r.Out, '}')
+	r.Out = jsonwire.Close(append(r.Out, ']'), &end)
 	return r.End()
+}
+
+// logEnd has the fields of the response to GET /changes that follow its arrays.
+type logEnd struct {
+	OldestIndex uint64             `json:"oldest_index"`
+	OldestTime  string             `json:"oldest_time,omitzero"`
+	Noise       []wire.NoiseSource `json:"noise,omitempty"`
+	Incomplete  bool               `json:"incomplete,omitzero"`
+	Next        string             `json:"next,omitzero"`
 }
 
 func logOptions(r *api.Request) (kv.LogOptions, error) {

@@ -38,11 +38,11 @@ var txnLimits = jsonbody.Limits{Subject: "request", Bytes: 8 << 20, Elements: ke
 
 // txn handles POST /txn.
 func (h kvHandlers) txn(r *api.Request) error {
-	var in wire.Txn
-	if err := readOperations(r, &in, kvproto.CountTxn, kvproto.DecodeTxn); err != nil {
+	in, err := readOperations(r, new(kvproto.Txn), txnFromProtobuf)
+	if err != nil {
 		return err
 	}
-	txn, err := decodeTxn(&in)
+	txn, err := decodeTxn(in)
 	if err != nil {
 		return err
 	}
@@ -50,7 +50,7 @@ func (h kvHandlers) txn(r *api.Request) error {
 	if err != nil {
 		return err
 	}
-	if err := pushTxnResult(r, &in, txn, res, r.Push); err != nil {
+	if err := pushTxnResult(r, in, txn, res, r.Push); err != nil {
 		return err
 	}
 	return r.End()
@@ -70,18 +70,31 @@ func decodeTxn(in *wire.Txn) (txn *kv.Txn, err error) {
 	return txn, err
 }
 
+// txnHead has the fields of the response to a transaction that precede its results.
+type txnHead struct {
+	Succeeded     bool    `json:"succeeded"`
+	FailedCompare *uint32 `json:"failed_compare,omitzero"`
+	Index         uint64  `json:"index"`
+}
+
+// getHead has the fields of the result of a get that precede its record.
+type getHead struct {
+	Op string `json:"op"`
+	wire.EncodedKey
+	Found bool `json:"found"`
+}
+
 // pushTxnResult appends the response to txn, which was decoded from in. It calls push after each
 // operation.
 func pushTxnResult(r *api.Request, in *wire.Txn, txn *kv.Txn, res *kv.TxnResult, push func() error) error {
+	head := txnHead{Succeeded: res.Succeeded, Index: res.Index}
 	ran := in.Then
 	if !res.Succeeded {
+		head.FailedCompare = &res.FailedCompare
 		ran = in.Else
 	}
-	r.Out = jsonwire.AppendBoolField(r.Out, `{"succeeded":`, res.Succeeded)
-	if !res.Succeeded {
-		r.Out = jsonwire.AppendUintField(r.Out, `,"failed_compare":`, uint64(res.FailedCompare))
-	}
-	r.Out = append(jsonwire.AppendUintField(r.Out, `,"index":`, res.Index), `,"results":[`...)
+	r.Out = jsonwire.Open(r.Out, &head)
+	r.Out = append(r.Out, `,"results":[`...)
 	for i, op := range txn.Branch(res) {
 		r.Out = append(r.Out, jsonwire.Comma(i)...)
 		if err := pushOpResult(r, ran[i].Op, op, res.Results[i], push); err != nil {
@@ -101,8 +114,7 @@ func pushOpResult(r *api.Request, name string, op *kv.Op, res *kv.OpResult, push
 		r.Out = jsonwire.Append(r.Out, out)
 		return push()
 	}
-	r.Out = kvjson.AppendKey(append(r.Out, `{"op":"get",`...), op.Key)
-	r.Out = jsonwire.AppendBoolField(r.Out, `,"found":`, res.GetFound())
+	r.Out = jsonwire.Open(r.Out, &getHead{name, wire.KeyOf(op.Key), res.GetFound()})
 	if res.GetFound() {
 		if err := kvjson.Fields(r, res); err != nil {
 			return err

@@ -82,7 +82,7 @@ type batchedCall struct {
 
 	req    *Request
 	op     []byte // a copy, because the caller may reuse its value after a cancellation
-	result kvproto.Result
+	result *kvproto.BulkResult
 }
 
 // attemptBatched is attempt for a call that may share its request. A batch reads a large value only

@@ -9,7 +9,6 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -31,11 +30,11 @@ var bulkParameters = map[string][]string{
 // batchable reports whether the request has the same meaning as an operation of POST /bulk, and is
 // small enough not to delay others.
 func (r *Request) batchable() bool {
-	if r.BulkOp == "" || r.Cluster != "" || len(r.Body) > wire.MaxBulkValue {
+	if r.BulkOp.Op == "" || r.Cluster != "" || len(r.Body) > wire.MaxBulkValue {
 		return false
 	}
 	for name := range r.Query {
-		if !slices.Contains(bulkParameters[r.BulkOp], name) {
+		if !slices.Contains(bulkParameters[r.BulkOp.Op], name) {
 			return false
 		}
 	}
@@ -46,37 +45,19 @@ func (r *Request) batchable() bool {
 
 func unprintable(r rune) bool { return r < ' ' || r > '~' }
 
-// encodeOp returns a batchable request as an element of the message Bulk. Package client has
-// formatted the parameters, so they are valid.
+// encodeOp returns a batchable request as a Bulk with one operation. Protobuf merges concatenated
+// messages, so a batch only joins them.
 func encodeOp(r *Request) []byte {
-	op := wire.Op{Op: r.BulkOp}
-	op.Key = []byte(r.Key)
-	var txn []byte
-	if r.BulkOp == "txn" {
-		txn = r.Body
-	} else {
-		op.Value = r.Body
+	r.BulkOp.IdempotencyKey = nil
+	if r.IdempotencyKey != "" && !r.mayShareKey {
+		r.BulkOp.IdempotencyKey = &r.IdempotencyKey
 	}
-	for name, values := range r.Query {
-		switch name {
-		case "cas":
-			cas, _ := strconv.ParseUint(values[0], 10, 64)
-			op.CAS = &cas
-		case "flags":
-			op.Flags, _ = strconv.ParseUint(values[0], 10, 64)
-		case "delta":
-			delta, _ := strconv.ParseInt(values[0], 10, 64)
-			op.Delta = &delta
-		case "ttl":
-			ttl, _ := time.ParseDuration(values[0])
-			op.TTL = wire.Duration(ttl)
-		}
-	}
-	ownKey := r.IdempotencyKey
-	if r.mayShareKey {
-		ownKey = ""
-	}
-	return kvproto.AppendBulkOp(make([]byte, 0, 48+len(r.Key)), &op, txn, ownKey)
+	return encode(&kvproto.Bulk{Ops: []*kvproto.Op{&r.BulkOp}})
+}
+
+func encode(part *kvproto.Bulk) []byte {
+	b, _ := part.MarshalVT() // it validates nothing, so it cannot fail
+	return b
 }
 
 // send makes the request of a batch, and stores the result of each call.
@@ -87,7 +68,7 @@ func (b *batch) send(ctx context.Context) *Error {
 		return failed
 	}
 	b.header = resp.header
-	if err := b.decodeResults(resp.protobuf); err != nil {
+	if err := b.setResults(resp.protobuf); err != nil {
 		return resp.malformed(req, err)
 	}
 	return nil
@@ -98,18 +79,16 @@ func (b *batch) send(ctx context.Context) *Error {
 var replayable = http.Header{"Idempotency-Key": nil}
 
 func (b *batch) request() *Request {
-	fields := make([][]byte, 0, len(b.calls)+1)
+	parts := make([][]byte, 0, len(b.calls)+1)
 	for _, call := range b.calls {
-		fields = append(fields, call.op)
+		parts = append(parts, call.op)
 	}
-	fields = append(fields, kvproto.AppendBulkKey(nil, b.idempotencyKey))
-	req := &Request{
-		Method:      http.MethodPost,
-		Path:        "/bulk",
-		ContentType: kvproto.ContentType,
-		Body:        bytes.Join(fields, nil),
+	if b.idempotencyKey != "" {
+		parts = append(parts, encode(&kvproto.Bulk{IdempotencyKey: &b.idempotencyKey}))
 	}
-	req.wantsProtobuf = true
+	req := &Request{Method: http.MethodPost, Path: "/bulk", ContentType: kvproto.ContentType}
+	req.Body = bytes.Join(parts, nil)
+	req.newProtobuf = func() kvproto.Response { return new(kvproto.BulkResults) }
 	req.token = b.queue.key.token
 	req.Read = b.queue.key.read
 	req.Harmless = b.queue.key.repeatable
@@ -121,18 +100,16 @@ func (b *batch) request() *Request {
 	return req
 }
 
-func (b *batch) decodeResults(resp *kvproto.Response) (err error) {
-	if resp == nil {
+func (b *batch) setResults(resp kvproto.Response) error {
+	bulk, ok := resp.(*kvproto.BulkResults)
+	if !ok {
 		return errors.New("it is not protobuf")
 	}
-	if len(resp.Messages) != len(b.calls) {
-		return fmt.Errorf("%d results for %d operations", len(resp.Messages), len(b.calls))
+	if len(bulk.Results) != len(b.calls) {
+		return fmt.Errorf("%d results for %d operations", len(bulk.Results), len(b.calls))
 	}
 	for i, call := range b.calls {
-		call.result, err = kvproto.DecodeResult(resp.Messages[i])
-		if err != nil {
-			return err
-		}
+		call.result = bulk.Results[i]
 		if call.result.Status < http.StatusOK {
 			return fmt.Errorf("a result has the status %d", call.result.Status)
 		}
@@ -164,15 +141,15 @@ func (b *batch) responseTo(call *batchedCall) (*Response, *Error) {
 	address := b.queue.key.address
 	result := call.result
 	resp := &Response{
-		Status:  result.Status,
-		Body:    result.JSON,
+		Status:  int(result.Status),
+		Body:    []byte(result.GetJson()),
 		Address: address.Host,
 		from:    address,
 		header:  b.header,
 		index:   result.Index,
 	}
-	if result.Entry != nil {
-		resp.protobuf = &kvproto.Response{Messages: [][]byte{result.Entry}}
+	if entry := result.GetEntry(); entry != nil {
+		resp.protobuf = &kvproto.GetResponse{Entry: entry}
 	}
 	if failed := resp.conclude(call.req); failed != nil {
 		failed.RetryAfter = time.Duration(result.RetryAfter) * time.Second

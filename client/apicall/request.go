@@ -14,6 +14,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -55,12 +56,12 @@ type Request struct {
 	Accept func(status int) bool
 	// Meta receives the response's headers, if not nil.
 	Meta *Meta
-	// BulkOp, if not empty, is the operation of POST /bulk that does the same to Key, or runs the
-	// transaction in Body. Concurrent calls may then share a request; see batch.go.
-	BulkOp, Key string
+	// BulkOp, if it has a name, is the operation of POST /bulk that does the same as this request.
+	// Concurrent calls may then share a request; see batch.go.
+	BulkOp kvproto.Op
 
-	// wantsProtobuf asks for a response in protobuf.
-	wantsProtobuf bool
+	// newProtobuf, if not nil, asks for a response in protobuf, and returns an empty one.
+	newProtobuf func() kvproto.Response
 	// spent is set when a body that cannot be sent again has begun.
 	spent atomic.Bool
 	// retried is set after the first attempt.
@@ -115,24 +116,24 @@ type Response struct {
 	header  http.Header
 	index   uint64 // of an operation in a batch, which shares its header with others; else 0
 	// protobuf replaces Body if the response is in protobuf.
-	protobuf *kvproto.Response
+	protobuf kvproto.Response
 }
 
-// size returns the bytes of the JSON, or of the messages in protobuf.
+// size returns the bytes of the JSON or the protobuf.
 func (r *Response) size() int {
-	n := len(r.Body)
 	if r.protobuf != nil {
-		for _, message := range r.protobuf.Messages {
-			n += len(message)
-		}
+		return r.protobuf.SizeVT()
 	}
-	return n
+	return len(r.Body)
 }
 
-// ProtobufDecoder is a result for which Caller.Call asks for protobuf. It must also be a target for
+// ProtobufResult is a result for which Caller.Call asks for protobuf. It must also be a target for
 // encoding/json, because a proxy may drop the header Accept.
-type ProtobufDecoder interface {
-	DecodeProtobuf(resp *kvproto.Response) error
+type ProtobufResult interface {
+	// NewProtobuf returns an empty message of the response's type.
+	NewProtobuf() kvproto.Response
+	// FromProtobuf sets the result from a message of that type.
+	FromProtobuf(kvproto.Response) error
 }
 
 // conclude sets req.Meta, and returns the error in the response, if there is one.
@@ -150,10 +151,10 @@ func (r *Response) conclude(req *Request) (failed *Error) {
 	return failed
 }
 
-// Decode reads the response. into is a pointer for encoding/json, and may be a ProtobufDecoder.
+// Decode reads the response. into is a pointer for encoding/json, and may be a ProtobufResult.
 func (r *Response) Decode(req *Request, into any) (err error) {
-	if decoder, ok := into.(ProtobufDecoder); ok && r.protobuf != nil {
-		err = decoder.DecodeProtobuf(r.protobuf)
+	if result, ok := into.(ProtobufResult); ok && r.protobuf != nil {
+		err = result.FromProtobuf(r.protobuf)
 	} else {
 		err = json.Unmarshal(r.Body, into)
 	}
@@ -182,7 +183,9 @@ func (c *Caller) Call(ctx context.Context, req *Request, out any) (err error) {
 			return BadRequest("encoding the request: %v", err)
 		}
 	}
-	_, req.wantsProtobuf = out.(ProtobufDecoder)
+	if result, ok := out.(ProtobufResult); ok {
+		req.newProtobuf = result.NewProtobuf
+	}
 	resp, err := c.Do(ctx, req)
 	if err != nil {
 		return err
@@ -315,7 +318,7 @@ func (c *Caller) build(ctx context.Context, address *endpoint, req *Request) (*h
 	if req.IdempotencyKey != "" {
 		httpReq.Header.Set("Idempotency-Key", req.IdempotencyKey)
 	}
-	if req.wantsProtobuf {
+	if req.newProtobuf != nil {
 		httpReq.Header.Set("Accept", kvproto.ContentType)
 	}
 	if req.Cluster != "" {
@@ -336,8 +339,9 @@ func (c *Caller) readResponse(
 ) (*Response, *Error) {
 	complete := &Response{Status: resp.StatusCode, Address: address.Host, from: address, header: resp.Header}
 	var err error
-	if req.wantsProtobuf && strings.HasPrefix(resp.Header.Get("Content-Type"), kvproto.ContentType) {
-		complete.protobuf, err = kvproto.ReadResponse(c.limit(resp.Body))
+	if req.newProtobuf != nil && strings.HasPrefix(resp.Header.Get("Content-Type"), kvproto.ContentType) {
+		complete.protobuf = req.newProtobuf()
+		err = readProtobuf(c.limit(resp.Body), complete.protobuf)
 	} else {
 		complete.Body, err = c.readBody(resp.Body)
 	}
@@ -348,6 +352,26 @@ func (c *Caller) readResponse(
 		return nil, failed
 	}
 	return complete, nil
+}
+
+// buffers has the buffers of readProtobuf. A message shares no memory with its encoding.
+var buffers = sync.Pool{New: func() any { return new(bytes.Buffer) }}
+
+// readProtobuf decodes a whole body. The error is io.ErrUnexpectedEOF if the body is cut off.
+func readProtobuf(body io.Reader, into kvproto.Response) error {
+	buf := buffers.Get().(*bytes.Buffer)
+	defer buffers.Put(buf)
+	buf.Reset()
+	if _, err := buf.ReadFrom(body); err != nil {
+		return err
+	}
+	if err := into.UnmarshalVT(buf.Bytes()); err != nil {
+		return err
+	}
+	if !into.GetComplete() {
+		return io.ErrUnexpectedEOF
+	}
+	return nil
 }
 
 // limit cuts a body off after maxResponse bytes.

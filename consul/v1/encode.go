@@ -7,6 +7,11 @@ import (
 
 // The functions here append the parts of Consul's JSON. before is the text before the value, for
 // example `,"Name":`.
+//
+// The records of the registry are encoded by hand. With the JSON library, health/service takes 1.44
+// times the CPU time, in a run in which the native query takes 1.17 times:
+//
+//	make bench ARGS='registry -sizes 1000 -queries 200'
 
 func appendStrings(dst []byte, before string, all []string) []byte {
 	dst = append(append(dst, before...), '[')

@@ -145,7 +145,9 @@ type keyed interface {
 }
 
 // appendEntry appends an entry as Consul writes it, which has no form for a key that is not UTF-8.
-// It encodes by hand, because a JSON library lowers the throughput of lists by a quarter.
+// It encodes by hand. With the JSON library, a node serves a third fewer lists:
+//
+//	make bench ARGS='-systems konsul-v1 -workloads list'
 func (c serverCall) appendEntry(dst, key []byte, rec keyed, value []byte) []byte {
 	dst = jsonwire.AppendUintField(dst, `{"LockIndex":`, rec.GetLockCount())
 	dst = jsonwire.AppendString(append(dst, `,"Key":`...), key)

@@ -10,14 +10,36 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 )
 
+var options = json.JoinOptions(jsontext.AllowInvalidUTF8(true), jsontext.EscapeForJS(true))
+
 // Append appends the JSON of v, and replaces bytes that are not UTF-8. It panics if the type of v
 // has no JSON form.
 func Append(dst []byte, v any) []byte {
-	text, err := json.Marshal(v, jsontext.AllowInvalidUTF8(true), jsontext.EscapeForJS(true))
-	if err != nil {
+	out := bytes.NewBuffer(dst)
+	if err := json.MarshalWrite(out, v, options); err != nil {
 		panic(err)
 	}
-	return append(dst, text...)
+	return out.Bytes()
+}
+
+// Close ends an object that has a member with the fields of the struct v.
+func Close(dst []byte, v any) []byte { return append(AppendMembers(dst, v), '}') }
+
+// Open appends the struct v without its closing brace, so that more members can follow.
+func Open(dst []byte, v any) []byte {
+	dst = Append(dst, v)
+	return dst[:len(dst)-len("}")]
+}
+
+// AppendMembers continues an object that has a member with the fields of the struct v.
+func AppendMembers(dst []byte, v any) []byte {
+	start := len(dst)
+	dst = Open(dst, v)
+	if len(dst) == start+len("{") { // all fields are omitted
+		return dst[:start]
+	}
+	dst[start] = ','
+	return dst
 }
 
 // AppendString appends s as a JSON string. It replaces each byte that is not UTF-8 with U+FFFD.
@@ -57,11 +79,6 @@ func AppendStringField(dst []byte, before, s string) []byte {
 // AppendUintField appends before and a number.
 func AppendUintField(dst []byte, before string, n uint64) []byte {
 	return strconv.AppendUint(append(dst, before...), n, 10)
-}
-
-// AppendBoolField appends before and true or false.
-func AppendBoolField(dst []byte, before string, b bool) []byte {
-	return strconv.AppendBool(append(dst, before...), b)
 }
 
 // Comma returns the separator before element i of a list.

@@ -9,6 +9,11 @@
 // package net. The monitor thread also preempts goroutines; it still wakes for the next timer, a
 // garbage collection and any other system call.
 //
+// With package net alone, the Go client gets 13 to 21 % fewer keys a second, and a get takes the
+// servers about 1.4 times the CPU time:
+//
+//	make bench ARGS='-systems konsul,konsul-before -workloads get'
+//
 // Systems other than Linux use the usual calls. So do builds with the race detector, which needs
 // them to know that a write happens before its read.
 package socket

@@ -2,7 +2,8 @@ package request
 
 import (
 	"context"
-	"strconv"
+	"encoding/base64"
+	"slices"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -16,6 +17,7 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/service/apierror"
+	"github.com/neogan74/konsul/service/audit"
 )
 
 // maxNames bounds the names in a line of the audit log, in bytes. With the other fields a line is
@@ -25,7 +27,7 @@ const maxNames = 1 << 10
 // subjects has the names that a request is about, as a part of a JSON array. It never has a value.
 type subjects struct {
 	json    []byte
-	grant   []byte            // see grantOf
+	grant   jsontext.Value    // see grantOf
 	claims  map[string]string // see NoteClaims
 	reason  string            // see NoteReason
 	omitted int               // names beyond maxNames
@@ -45,7 +47,8 @@ func (c *Caller) AddSubject(name []byte) {
 	}
 }
 
-// appendName appends an element of a JSON array.
+// appendName appends an element of a JSON array. A name that is not text is in base64, and marked
+// as in the cursor of a list.
 func appendName(dst, name []byte, first bool) []byte {
 	if !first {
 		dst = append(dst, ',')
@@ -53,8 +56,7 @@ func appendName(dst, name []byte, first bool) []byte {
 	if utf8.Valid(name) && !strings.HasPrefix(string(name), jsonwire.Base64Mark) {
 		return jsonwire.AppendString(dst, name)
 	}
-	// as in the cursor of a list
-	return append(append(append(dst, '"'), jsonwire.Base64Mark...), jsonwire.AppendBase64(nil, name)[1:]...)
+	return jsonwire.AppendString(dst, jsonwire.Base64Mark+base64.StdEncoding.EncodeToString(name))
 }
 
 // NoteNames adds the names in a command, before it is decided whether it may be applied.
@@ -100,7 +102,8 @@ func (n *subjects) grantOf(m proto.Message) []byte {
 	if change.Ttl != 0 {
 		grant["expires_in"] = time.Duration(change.Ttl).String()
 	}
-	text, err := json.Marshal(grant, json.Deterministic(true))
+	// A line has the same escapes, so omitsGrant knows the size.
+	text, err := json.Marshal(grant, json.Deterministic(true), jsontext.EscapeForJS(true))
 	if err != nil {
 		return nil // the text is not UTF-8, so the command fails its validation
 	}
@@ -109,13 +112,6 @@ func (n *subjects) grantOf(m proto.Message) []byte {
 
 // omitsGrant reports whether the grant is too long for the line of the request.
 func (n *subjects) omitsGrant() bool { return len(n.json)+len(n.grant) > maxNames }
-
-func (n *subjects) appendGrant(line []byte) []byte {
-	if n.grant == nil {
-		return line
-	}
-	return append(append(line, `,"grant":`...), n.grant...)
-}
 
 // eachName calls add for the names of everything that a command may change.
 func eachName(m proto.Message, add func([]byte)) {
@@ -186,7 +182,10 @@ func (c *Caller) auditAhead(ctx context.Context, m proto.Message) error {
 	}
 	return auditFailed(c.gate.cfg.Audit.WriteLong(ctx, c.Name(), func(line []byte) []byte {
 		add := func(name []byte) { line = appendName(line, name, line[len(line)-1] == '[') }
-		line = c.subjects.appendGrant(c.beginLine(line, time.Now()))
+		line = jsonwire.Open(line, struct {
+			lineHead
+			Grant jsontext.Value `json:"grant,omitzero"`
+		}{c.lineHead(time.Now()), c.subjects.grant})
 		line = append(line, `,"proposed":[`...)
 		if txn, ok := m.(*command.Txn); ok && len(txn.Else) > 0 {
 			eachKey(txn.Then, add)
@@ -255,47 +254,58 @@ type AuditEntry struct {
 	Refused               bool
 }
 
-// Audit writes the line of a request that is Audited. It builds the line in buf, and returns buf.
-func (c *Caller) Audit(buf []byte, e AuditEntry) []byte {
-	text := func(field, s string) { buf = jsonwire.AppendString(append(buf, field...), s) }
-	number := func(field string, n uint64) { buf = strconv.AppendUint(append(buf, field...), n, 10) }
-	buf = c.beginLine(buf, e.Time)
-	text(`,"client":`, e.Client)
-	text(`,"method":`, strings.ToValidUTF8(e.Method[:min(len(e.Method), 16)], ""))
-	text(`,"route":`, e.Route)
-	if len(c.subjects.json) > 0 {
-		buf = append(append(append(buf, `,"what":[`...), c.subjects.json...), ']')
-	}
-	if c.subjects.omitted > 0 {
-		number(`,"omitted":`, uint64(c.subjects.omitted))
-	}
-	if !c.subjects.omitsGrant() {
-		buf = c.subjects.appendGrant(buf)
-	}
-	if c.subjects.reason != "" {
-		text(`,"reason":`, c.subjects.reason)
-	}
-	if c.subjects.ranElse {
-		text(`,"branch":`, "else")
-	}
-	if e.Status != 0 {
-		number(`,"status":`, uint64(e.Status))
-	}
-	if c.position.Index > 0 {
-		number(`,"index":`, c.position.Index)
-	}
-	buf = append(buf, '}', '\n')
-	c.gate.cfg.Audit.Write(c.Name(), buf, e.Refused || !c.mustAudit)
-	return buf
+// lineHead has the fields that all lines of a request have.
+type lineHead struct {
+	Time      string  `json:"time"`
+	RequestID string  `json:"request_id"`
+	Token     *string `json:"token,omitzero"`
+	Name      *string `json:"name,omitzero"`
 }
 
-// beginLine appends the fields that all lines of a request have.
-func (c *Caller) beginLine(dst []byte, at time.Time) []byte {
-	dst = at.UTC().AppendFormat(append(dst, `{"time":"`...), "2006-01-02T15:04:05.000Z07:00")
-	dst = jsonwire.AppendString(append(dst, `","request_id":`...), c.RequestID)
+func (c *Caller) lineHead(at time.Time) lineHead {
+	head := lineHead{Time: audit.FormatTime(at), RequestID: c.RequestID}
 	if t := c.Token(); t != nil {
-		dst = jsonwire.AppendString(append(dst, `,"token":`...), t.ID)
-		dst = jsonwire.AppendString(append(dst, `,"name":`...), t.Name)
+		head.Token = &t.ID
+		head.Name = &t.Name
 	}
-	return dst
+	return head
+}
+
+// requestLine is the line of a request in the audit log.
+type requestLine struct {
+	lineHead
+	Client  string         `json:"client"`
+	Method  string         `json:"method"`
+	Route   string         `json:"route"`
+	What    jsontext.Value `json:"what,omitempty"`
+	Omitted int            `json:"omitted,omitzero"`
+	Grant   jsontext.Value `json:"grant,omitzero"`
+	Reason  string         `json:"reason,omitzero"`
+	Branch  string         `json:"branch,omitzero"`
+	Status  int            `json:"status,omitzero"`
+	Index   uint64         `json:"index,omitzero"`
+}
+
+// Audit writes the line of a request that is Audited. It builds the line in buf, and returns buf.
+func (c *Caller) Audit(buf []byte, e AuditEntry) []byte {
+	line := requestLine{
+		lineHead: c.lineHead(e.Time),
+		Client:   e.Client,
+		Method:   strings.ToValidUTF8(e.Method[:min(len(e.Method), 16)], ""),
+		Route:    e.Route,
+		What:     slices.Concat([]byte("["), c.subjects.json, []byte("]")),
+		Omitted:  c.subjects.omitted,
+		Reason:   c.subjects.reason,
+		Status:   e.Status,
+		Index:    c.position.Index,
+	}
+	if !c.subjects.omitsGrant() {
+		line.Grant = c.subjects.grant
+	}
+	if c.subjects.ranElse {
+		line.Branch = "else"
+	}
+	buf = append(jsonwire.Append(buf, &line), '\n')
+	c.gate.cfg.Audit.Write(c.Name(), buf, e.Refused || !c.mustAudit)
+	return buf
 }

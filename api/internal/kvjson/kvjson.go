@@ -1,9 +1,12 @@
 // Package kvjson writes the JSON of keys and values in the native API's format, for
 // responses and for events.
 //
-// These encoders are written by hand. With a library, a list costs the server twice the CPU time.
-// They also send a large value in pieces: its JSON can be six times its size, and thousands of slow
+// It sends a large value in pieces: its JSON can be six times its size, and thousands of slow
 // clients may get it at once.
+//
+// Entries are encoded by hand. With the JSON library, a node serves half as many lists:
+//
+//	make bench ARGS='-systems konsul-http,konsul-before-http -workloads list'
 package kvjson
 
 import (
@@ -17,15 +20,6 @@ import (
 	"github.com/neogan74/konsul/service/admission"
 )
 
-// AppendKey appends the field "key", and "key_encoding" if the key is not UTF-8.
-func AppendKey(dst, key []byte) []byte {
-	dst, coded := jsonwire.AppendText(append(dst, `"key":`...), key)
-	if coded {
-		dst = append(dst, `,"key_encoding":"base64"`...)
-	}
-	return dst
-}
-
 // Record is a *record.KV, or the *kv.OpResult of a get.
 type Record interface {
 	GetValue() []byte
@@ -38,31 +32,28 @@ type Record interface {
 	GetAuthor() string
 }
 
+// Change has the time and the author of a change.
+type Change struct {
+	Time   string `json:"time,omitzero"`
+	Author string `json:"author,omitzero"`
+}
+
+// ChangeOf formats the time, unless it is zero.
+func ChangeOf(t time.Time, author string) Change {
+	if t.IsZero() {
+		return Change{Author: author}
+	}
+	return Change{wire.FormatTime(t), author}
+}
+
 // Fields appends the fields of a record to r.Out, each after a comma. It calls r.Push after each
 // piece of the value.
 func Fields(r *api.Request, rec Record) error {
 	r.Out = append(r.Out, `,"value":`...)
 	coded, err := Text(r, rec.GetValue(), r.Push)
 	r.Out = appendAfterValue(r.Out, rec, coded)
-	r.Out = AppendTimeAndAuthor(r.Out, record.WallTime(rec.GetTime()), rec.GetAuthor())
+	r.Out = appendTimeAndAuthor(r.Out, rec)
 	return err
-}
-
-// AppendTimeAndAuthor appends the fields "time" and "author" of a change, each after a comma. It
-// omits a zero time and an empty author.
-func AppendTimeAndAuthor(dst []byte, t time.Time, author string) []byte {
-	if !t.IsZero() {
-		dst = t.UTC().AppendFormat(append(dst, `,"time":`...), `"`+wire.TimeLayout+`"`)
-	}
-	if author != "" {
-		dst = jsonwire.AppendStringField(dst, `,"author":`, author)
-	}
-	return dst
-}
-
-func appendRecord(dst []byte, rec Record) []byte {
-	dst, coded := jsonwire.AppendText(append(dst, `,"value":`...), rec.GetValue())
-	return appendAfterValue(dst, rec, coded)
 }
 
 func appendAfterValue(dst []byte, rec Record, coded bool) []byte {
@@ -81,6 +72,16 @@ func appendAfterValue(dst []byte, rec Record, coded bool) []byte {
 	return dst
 }
 
+func appendTimeAndAuthor(dst []byte, rec Record) []byte {
+	if t := record.WallTime(rec.GetTime()); !t.IsZero() {
+		dst = t.AppendFormat(append(dst, `,"time":`...), `"`+wire.TimeLayout+`"`)
+	}
+	if author := rec.GetAuthor(); author != "" {
+		dst = jsonwire.AppendStringField(dst, `,"author":`, author)
+	}
+	return dst
+}
+
 // Entry appends a key with its record to r.Out. It calls push after each piece of a large value.
 func Entry(r *api.Request, key []byte, rec *record.KV, push func() error) error {
 	return entry(r, key, rec, nil, push)
@@ -88,26 +89,28 @@ func Entry(r *api.Request, key []byte, rec *record.KV, push func() error) error 
 
 // entry takes the pieces of a large value from shared, unless that is nil.
 func entry(r *api.Request, key []byte, rec *record.KV, shared *Pieces, push func() error) (err error) {
-	r.Out = AppendKey(append(r.Out, '{'), key)
-	if len(rec.GetValue()) <= piece {
-		r.Out = appendRecord(r.Out, rec)
-	} else {
-		r.Out = append(r.Out, `,"value":`...)
-		var coded bool
-		if shared != nil {
-			coded, err = shared.text(r, rec.Value)
-		} else {
-			coded, err = Text(r, rec.Value, push)
-		}
-		if err != nil {
-			return err
-		}
-		r.Out = appendAfterValue(r.Out, rec, coded)
+	var coded bool
+	r.Out, coded = jsonwire.AppendText(append(r.Out, `{"key":`...), key)
+	if coded {
+		r.Out = append(r.Out, `,"key_encoding":"base64"`...)
 	}
+	r.Out = append(r.Out, `,"value":`...)
+	switch {
+	case len(rec.GetValue()) <= piece:
+		r.Out, coded = jsonwire.AppendText(r.Out, rec.GetValue())
+	case shared != nil:
+		coded, err = shared.text(r, rec.Value)
+	default:
+		coded, err = Text(r, rec.Value, push)
+	}
+	if err != nil {
+		return err
+	}
+	r.Out = appendAfterValue(r.Out, rec, coded)
 	if left, expires := ExpiresIn(r, rec); expires {
 		r.Out = jsonwire.AppendStringField(r.Out, `,"expires_in":`, left.String())
 	}
-	r.Out = AppendTimeAndAuthor(r.Out, record.WallTime(rec.GetTime()), rec.GetAuthor())
+	r.Out = appendTimeAndAuthor(r.Out, rec)
 	r.Out = append(r.Out, '}')
 	return nil
 }
@@ -136,7 +139,8 @@ func Item(r *api.Request, value []byte) error {
 	return r.Push()
 }
 
-// Text is like jsonwire.AppendText on r.Out. It calls push after each piece.
+// Text appends b to r.Out as a string, in base64 unless it is UTF-8. It calls push after each
+// piece.
 func Text(r *api.Request, b []byte, push func() error) (coded bool, err error) {
 	if err := r.Ticket().Take(admission.Source, len(b)); err != nil {
 		return false, err

@@ -34,8 +34,11 @@ func (s *stream) state(about wire.WatchState) error {
 	}
 	s.id(about.Index)
 	s.append("event: synced\ndata: ")
-	s.r.Out = jsonwire.AppendUintField(s.r.Out, `{"index":`, about.Index)
-	s.append(`,"last":true}` + "\n\n")
+	s.r.Out = jsonwire.Append(s.r.Out, struct {
+		Index uint64 `json:"index"`
+		Last  bool   `json:"last"`
+	}{about.Index, true})
+	s.append("\n\n")
 	return nil
 }
 

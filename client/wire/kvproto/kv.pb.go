@@ -2,7 +2,7 @@
 // versions:
 // 	protoc-gen-go v1.36.12
 // 	protoc        v3.21.12
-// source: kv.proto
+// source: client/wire/kvproto/kv.proto
 
 // The messages of Konsul's HTTP API with the media type application/protobuf. Fields mean the same
 // as in JSON; see docs/reference/http-keys.md. Later versions only add fields.
@@ -13,7 +13,7 @@
 // The last field of each response is complete. A response without it was cut off, although it may
 // be valid protobuf.
 
-package kvpb
+package kvproto
 
 import (
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
@@ -53,7 +53,7 @@ type Entry struct {
 
 func (x *Entry) Reset() {
 	*x = Entry{}
-	mi := &file_kv_proto_msgTypes[0]
+	mi := &file_client_wire_kvproto_kv_proto_msgTypes[0]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -65,7 +65,7 @@ func (x *Entry) String() string {
 func (*Entry) ProtoMessage() {}
 
 func (x *Entry) ProtoReflect() protoreflect.Message {
-	mi := &file_kv_proto_msgTypes[0]
+	mi := &file_client_wire_kvproto_kv_proto_msgTypes[0]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -78,7 +78,7 @@ func (x *Entry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Entry.ProtoReflect.Descriptor instead.
 func (*Entry) Descriptor() ([]byte, []int) {
-	return file_kv_proto_rawDescGZIP(), []int{0}
+	return file_client_wire_kvproto_kv_proto_rawDescGZIP(), []int{0}
 }
 
 func (x *Entry) GetKey() []byte {
@@ -169,7 +169,7 @@ type GetResponse struct {
 
 func (x *GetResponse) Reset() {
 	*x = GetResponse{}
-	mi := &file_kv_proto_msgTypes[1]
+	mi := &file_client_wire_kvproto_kv_proto_msgTypes[1]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -181,7 +181,7 @@ func (x *GetResponse) String() string {
 func (*GetResponse) ProtoMessage() {}
 
 func (x *GetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kv_proto_msgTypes[1]
+	mi := &file_client_wire_kvproto_kv_proto_msgTypes[1]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -194,7 +194,7 @@ func (x *GetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetResponse.ProtoReflect.Descriptor instead.
 func (*GetResponse) Descriptor() ([]byte, []int) {
-	return file_kv_proto_rawDescGZIP(), []int{1}
+	return file_client_wire_kvproto_kv_proto_rawDescGZIP(), []int{1}
 }
 
 func (x *GetResponse) GetEntry() *Entry {
@@ -225,7 +225,7 @@ type Page struct {
 
 func (x *Page) Reset() {
 	*x = Page{}
-	mi := &file_kv_proto_msgTypes[2]
+	mi := &file_client_wire_kvproto_kv_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -237,7 +237,7 @@ func (x *Page) String() string {
 func (*Page) ProtoMessage() {}
 
 func (x *Page) ProtoReflect() protoreflect.Message {
-	mi := &file_kv_proto_msgTypes[2]
+	mi := &file_client_wire_kvproto_kv_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -250,7 +250,7 @@ func (x *Page) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Page.ProtoReflect.Descriptor instead.
 func (*Page) Descriptor() ([]byte, []int) {
-	return file_kv_proto_rawDescGZIP(), []int{2}
+	return file_client_wire_kvproto_kv_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *Page) GetEntries() []*Entry {
@@ -292,7 +292,7 @@ type Bulk struct {
 
 func (x *Bulk) Reset() {
 	*x = Bulk{}
-	mi := &file_kv_proto_msgTypes[3]
+	mi := &file_client_wire_kvproto_kv_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -304,7 +304,7 @@ func (x *Bulk) String() string {
 func (*Bulk) ProtoMessage() {}
 
 func (x *Bulk) ProtoReflect() protoreflect.Message {
-	mi := &file_kv_proto_msgTypes[3]
+	mi := &file_client_wire_kvproto_kv_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -317,7 +317,7 @@ func (x *Bulk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bulk.ProtoReflect.Descriptor instead.
 func (*Bulk) Descriptor() ([]byte, []int) {
-	return file_kv_proto_rawDescGZIP(), []int{3}
+	return file_client_wire_kvproto_kv_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Bulk) GetOps() []*Op {
@@ -355,7 +355,7 @@ type Op struct {
 
 func (x *Op) Reset() {
 	*x = Op{}
-	mi := &file_kv_proto_msgTypes[4]
+	mi := &file_client_wire_kvproto_kv_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -367,7 +367,7 @@ func (x *Op) String() string {
 func (*Op) ProtoMessage() {}
 
 func (x *Op) ProtoReflect() protoreflect.Message {
-	mi := &file_kv_proto_msgTypes[4]
+	mi := &file_client_wire_kvproto_kv_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -380,7 +380,7 @@ func (x *Op) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Op.ProtoReflect.Descriptor instead.
 func (*Op) Descriptor() ([]byte, []int) {
-	return file_kv_proto_rawDescGZIP(), []int{4}
+	return file_client_wire_kvproto_kv_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Op) GetOp() string {
@@ -466,7 +466,7 @@ type Txn struct {
 
 func (x *Txn) Reset() {
 	*x = Txn{}
-	mi := &file_kv_proto_msgTypes[5]
+	mi := &file_client_wire_kvproto_kv_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -478,7 +478,7 @@ func (x *Txn) String() string {
 func (*Txn) ProtoMessage() {}
 
 func (x *Txn) ProtoReflect() protoreflect.Message {
-	mi := &file_kv_proto_msgTypes[5]
+	mi := &file_client_wire_kvproto_kv_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -491,7 +491,7 @@ func (x *Txn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Txn.ProtoReflect.Descriptor instead.
 func (*Txn) Descriptor() ([]byte, []int) {
-	return file_kv_proto_rawDescGZIP(), []int{5}
+	return file_client_wire_kvproto_kv_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Txn) GetCompare() []*Compare {
@@ -542,7 +542,7 @@ type Compare struct {
 
 func (x *Compare) Reset() {
 	*x = Compare{}
-	mi := &file_kv_proto_msgTypes[6]
+	mi := &file_client_wire_kvproto_kv_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -554,7 +554,7 @@ func (x *Compare) String() string {
 func (*Compare) ProtoMessage() {}
 
 func (x *Compare) ProtoReflect() protoreflect.Message {
-	mi := &file_kv_proto_msgTypes[6]
+	mi := &file_client_wire_kvproto_kv_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -567,7 +567,7 @@ func (x *Compare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Compare.ProtoReflect.Descriptor instead.
 func (*Compare) Descriptor() ([]byte, []int) {
-	return file_kv_proto_rawDescGZIP(), []int{6}
+	return file_client_wire_kvproto_kv_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Compare) GetKey() []byte {
@@ -660,7 +660,7 @@ type BulkResults struct {
 
 func (x *BulkResults) Reset() {
 	*x = BulkResults{}
-	mi := &file_kv_proto_msgTypes[7]
+	mi := &file_client_wire_kvproto_kv_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -672,7 +672,7 @@ func (x *BulkResults) String() string {
 func (*BulkResults) ProtoMessage() {}
 
 func (x *BulkResults) ProtoReflect() protoreflect.Message {
-	mi := &file_kv_proto_msgTypes[7]
+	mi := &file_client_wire_kvproto_kv_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -685,7 +685,7 @@ func (x *BulkResults) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BulkResults.ProtoReflect.Descriptor instead.
 func (*BulkResults) Descriptor() ([]byte, []int) {
-	return file_kv_proto_rawDescGZIP(), []int{7}
+	return file_client_wire_kvproto_kv_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *BulkResults) GetResults() []*BulkResult {
@@ -720,7 +720,7 @@ type BulkResult struct {
 
 func (x *BulkResult) Reset() {
 	*x = BulkResult{}
-	mi := &file_kv_proto_msgTypes[8]
+	mi := &file_client_wire_kvproto_kv_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -732,7 +732,7 @@ func (x *BulkResult) String() string {
 func (*BulkResult) ProtoMessage() {}
 
 func (x *BulkResult) ProtoReflect() protoreflect.Message {
-	mi := &file_kv_proto_msgTypes[8]
+	mi := &file_client_wire_kvproto_kv_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -745,7 +745,7 @@ func (x *BulkResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BulkResult.ProtoReflect.Descriptor instead.
 func (*BulkResult) Descriptor() ([]byte, []int) {
-	return file_kv_proto_rawDescGZIP(), []int{8}
+	return file_client_wire_kvproto_kv_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *BulkResult) GetStatus() uint32 {
@@ -812,11 +812,11 @@ func (*BulkResult_Entry) isBulkResult_Body() {}
 
 func (*BulkResult_Json) isBulkResult_Body() {}
 
-var File_kv_proto protoreflect.FileDescriptor
+var File_client_wire_kvproto_kv_proto protoreflect.FileDescriptor
 
-const file_kv_proto_rawDesc = "" +
+const file_client_wire_kvproto_kv_proto_rawDesc = "" +
 	"\n" +
-	"\bkv.proto\x12\fkonsul.kv.v1\"\xd9\x02\n" +
+	"\x1cclient/wire/kvproto/kv.proto\x12\fkonsul.kv.v1\"\xd9\x02\n" +
 	"\x05Entry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12!\n" +
 	"\fcreate_index\x18\x02 \x01(\x04R\vcreateIndex\x12!\n" +
@@ -886,22 +886,22 @@ const file_kv_proto_rawDesc = "" +
 	"retryAfter\x12+\n" +
 	"\x05entry\x18\x04 \x01(\v2\x13.konsul.kv.v1.EntryH\x00R\x05entry\x12\x14\n" +
 	"\x04json\x18\x05 \x01(\tH\x00R\x04jsonB\x06\n" +
-	"\x04bodyb\x06proto3"
+	"\x04bodyB0Z.github.com/neogan74/konsul/client/wire/kvprotob\x06proto3"
 
 var (
-	file_kv_proto_rawDescOnce sync.Once
-	file_kv_proto_rawDescData []byte
+	file_client_wire_kvproto_kv_proto_rawDescOnce sync.Once
+	file_client_wire_kvproto_kv_proto_rawDescData []byte
 )
 
-func file_kv_proto_rawDescGZIP() []byte {
-	file_kv_proto_rawDescOnce.Do(func() {
-		file_kv_proto_rawDescData = protoimpl.X.CompressGZIP(unsafe.Slice(unsafe.StringData(file_kv_proto_rawDesc), len(file_kv_proto_rawDesc)))
+func file_client_wire_kvproto_kv_proto_rawDescGZIP() []byte {
+	file_client_wire_kvproto_kv_proto_rawDescOnce.Do(func() {
+		file_client_wire_kvproto_kv_proto_rawDescData = protoimpl.X.CompressGZIP(unsafe.Slice(unsafe.StringData(file_client_wire_kvproto_kv_proto_rawDesc), len(file_client_wire_kvproto_kv_proto_rawDesc)))
 	})
-	return file_kv_proto_rawDescData
+	return file_client_wire_kvproto_kv_proto_rawDescData
 }
 
-var file_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
-var file_kv_proto_goTypes = []any{
+var file_client_wire_kvproto_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
+var file_client_wire_kvproto_kv_proto_goTypes = []any{
 	(*Entry)(nil),       // 0: konsul.kv.v1.Entry
 	(*GetResponse)(nil), // 1: konsul.kv.v1.GetResponse
 	(*Page)(nil),        // 2: konsul.kv.v1.Page
@@ -912,7 +912,7 @@ var file_kv_proto_goTypes = []any{
 	(*BulkResults)(nil), // 7: konsul.kv.v1.BulkResults
 	(*BulkResult)(nil),  // 8: konsul.kv.v1.BulkResult
 }
-var file_kv_proto_depIdxs = []int32{
+var file_client_wire_kvproto_kv_proto_depIdxs = []int32{
 	0, // 0: konsul.kv.v1.GetResponse.entry:type_name -> konsul.kv.v1.Entry
 	0, // 1: konsul.kv.v1.Page.entries:type_name -> konsul.kv.v1.Entry
 	4, // 2: konsul.kv.v1.Bulk.ops:type_name -> konsul.kv.v1.Op
@@ -929,20 +929,20 @@ var file_kv_proto_depIdxs = []int32{
 	0, // [0:9] is the sub-list for field type_name
 }
 
-func init() { file_kv_proto_init() }
-func file_kv_proto_init() {
-	if File_kv_proto != nil {
+func init() { file_client_wire_kvproto_kv_proto_init() }
+func file_client_wire_kvproto_kv_proto_init() {
+	if File_client_wire_kvproto_kv_proto != nil {
 		return
 	}
-	file_kv_proto_msgTypes[0].OneofWrappers = []any{}
-	file_kv_proto_msgTypes[3].OneofWrappers = []any{}
-	file_kv_proto_msgTypes[4].OneofWrappers = []any{}
-	file_kv_proto_msgTypes[6].OneofWrappers = []any{
+	file_client_wire_kvproto_kv_proto_msgTypes[0].OneofWrappers = []any{}
+	file_client_wire_kvproto_kv_proto_msgTypes[3].OneofWrappers = []any{}
+	file_client_wire_kvproto_kv_proto_msgTypes[4].OneofWrappers = []any{}
+	file_client_wire_kvproto_kv_proto_msgTypes[6].OneofWrappers = []any{
 		(*Compare_Value)(nil),
 		(*Compare_Index)(nil),
 		(*Compare_Exists)(nil),
 	}
-	file_kv_proto_msgTypes[8].OneofWrappers = []any{
+	file_client_wire_kvproto_kv_proto_msgTypes[8].OneofWrappers = []any{
 		(*BulkResult_Entry)(nil),
 		(*BulkResult_Json)(nil),
 	}
@@ -950,17 +950,17 @@ func file_kv_proto_init() {
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
-			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kv_proto_rawDesc), len(file_kv_proto_rawDesc)),
+			RawDescriptor: unsafe.Slice(unsafe.StringData(file_client_wire_kvproto_kv_proto_rawDesc), len(file_client_wire_kvproto_kv_proto_rawDesc)),
 			NumEnums:      0,
 			NumMessages:   9,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
-		GoTypes:           file_kv_proto_goTypes,
-		DependencyIndexes: file_kv_proto_depIdxs,
-		MessageInfos:      file_kv_proto_msgTypes,
+		GoTypes:           file_client_wire_kvproto_kv_proto_goTypes,
+		DependencyIndexes: file_client_wire_kvproto_kv_proto_depIdxs,
+		MessageInfos:      file_client_wire_kvproto_kv_proto_msgTypes,
 	}.Build()
-	File_kv_proto = out.File
-	file_kv_proto_goTypes = nil
-	file_kv_proto_depIdxs = nil
+	File_client_wire_kvproto_kv_proto = out.File
+	file_client_wire_kvproto_kv_proto_goTypes = nil
+	file_client_wire_kvproto_kv_proto_depIdxs = nil
 }
