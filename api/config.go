@@ -28,7 +28,8 @@ type Config struct {
 	// MaxInFlight bounds the requests in progress; further ones get 429. Waiting blocking reads and
 	// watches count for MaxWaiting instead. Default 4,096.
 	MaxInFlight int
-	// MaxWaiting bounds the watches and waiting blocking reads together. Default 10,000.
+	// MaxWaiting bounds the watches and waiting blocking reads together. One client gets 80 % of
+	// them. Default 12,500.
 	MaxWaiting int
 
 	// ClientRate is how many requests a second one token may send from one address; 0 = no limit.
@@ -36,11 +37,10 @@ type Config struct {
 	ClientRate int
 
 	// MaxConnections bounds the open connections of a listener returned by Limit. Watches and
-	// blocking reads may use three quarters of them. Default 16,384.
+	// blocking reads may use four fifths of them. Default 16,384.
 	MaxConnections int
-	// MaxMemory bounds the memory of requests and responses of more than a few KiB, in bytes.
-	// Responses that have begun may take as much again. Other budgets derive from it; see
-	// service/admission/pools.go. Default 64 MiB.
+	// MaxMemory bounds the memory of bodies of more than a few KiB, in bytes, and that of such
+	// responses. Other quotas derive from it; see service/admission/pools.go. Default 64 MiB.
 	MaxMemory int64
 
 	// Registerer gets the metrics of this package; nil = none.
@@ -52,8 +52,8 @@ func (c Config) withDefaults() Config {
 	c.MaxInFlight = cmp.Or(c.MaxInFlight, 4096)
 	c.MaxConnections = cmp.Or(c.MaxConnections, 16384)
 	c.MaxMemory = cmp.Or(c.MaxMemory, 64<<20)
-	c.MaxWaiting = cmp.Or(c.MaxWaiting, 10000)
-	c.MaxWaiting = min(c.MaxWaiting, max(1, c.MaxConnections/4*3))
+	c.MaxWaiting = cmp.Or(c.MaxWaiting, 12500)
+	c.MaxWaiting = min(c.MaxWaiting, max(1, c.MaxConnections*4/5))
 	hosts := make([]string, len(c.AllowedHosts))
 	for i, name := range c.AllowedHosts {
 		hosts[i] = strings.ToLower(strings.TrimSuffix(name, "."))

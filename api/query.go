@@ -164,13 +164,6 @@ func (q *Query) Duration(name string) (d time.Duration, given bool, err error) {
 	return d, true, nil
 }
 
-// markUnread prepares the parameters for another run of the handler.
-func (q *Query) markUnread() {
-	for i := range q.params {
-		q.params[i].taken = false
-	}
-}
-
 // Done returns an error if the handler has not read a parameter.
 func (q *Query) Done() error {
 	for _, p := range q.params {

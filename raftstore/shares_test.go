@@ -98,9 +98,9 @@ func TestLargeWritesWaitAtTheFollower(t *testing.T) {
 	})
 }
 
-func TestAFloodOfContendersIsPreempted(t *testing.T) {
+func TestAFloodOfContendersLeavesAReserve(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		const slots = 3
+		const slots = 5
 		c := raftstoretest.New(t, 2)
 		leader, follower := c.Leader().Store, c.Followers()[0].Store
 		leader.LimitContenders(slots)
@@ -120,12 +120,12 @@ func TestAFloodOfContendersIsPreempted(t *testing.T) {
 			}()
 			bubble.Tick()
 		}
-		for range slots + 1 {
+		for range slots {
 			contend("flooder")
 		}
 		require.ErrorIs(t, <-ended, raftstore.ErrOverloaded)
 		contend("app")
-		require.ErrorIs(t, <-ended, raftstore.ErrOverloaded)
+		require.Empty(t, ended)
 		require.Equal(t, 1, leader.LockWaiters([]byte("app")))
 		require.Equal(t, slots-1, leader.LockWaiters([]byte("flooder")))
 	})

@@ -46,7 +46,7 @@ type Store struct {
 	backups  *backupSource
 	locks    *fsm.LockQueue
 
-	contenders *fair.Pool // of maxContenderBytes
+	contenders *fair.Quota // of maxContenderBytes
 
 	repair     *repair
 	logMatch   *divergence.LogMatch

@@ -14,7 +14,7 @@ func NewForwarder(ctx context.Context, cfg Config, exchange Exchange) wire.Handl
 }
 
 // PoolsOf returns the pools of a handler.
-func PoolsOf(h wire.Handler) (queries, workers *fair.Pool) {
+func PoolsOf(h wire.Handler) (queries *fair.Quota, workers *fair.Pool) {
 	p := h.(*front).pools
 	return p.queries, p.workers
 }

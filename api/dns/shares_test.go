@@ -91,7 +91,7 @@ func addressRecord(name string) []wire.RR {
 	}
 }
 
-func TestHangingNamesYieldTheRecursors(t *testing.T) {
+func TestHangingNamesLeaveRecursorsForOthers(t *testing.T) {
 	for _, hostile := range []string{"N.hangs.org.", "bad.service.consul."} {
 		t.Run(hostile, func(t *testing.T) {
 			hanging := make(chan struct{}, 256)
@@ -103,13 +103,13 @@ func TestHangingNamesYieldTheRecursors(t *testing.T) {
 				return addressRecord(name)
 			}))
 			r.addService(&record.Service{Name: "bad", Id: "1", Node: "1", Address: "hangs.org"})
-			for range 128 {
+			for range 128 * 4 / 5 {
 				flood(t, h, 1, hostile)
 				<-hanging
 			}
 			assert.Len(t, addresses(h, "db.service.consul."), 2)
-			flood(t, h, 1, hostile)
-			<-hanging
+			addresses(h, hostile)
+			assert.Empty(t, hanging, "the tenant has exceeded its share")
 			assert.Len(t, addresses(h, "example.com."), 1)
 		})
 	}
@@ -127,7 +127,7 @@ func TestCostlyQueriesDoNotDelayOthers(t *testing.T) {
 	queries, workers := dns.PoolsOf(h)
 	require.NoError(t, workers.Wait(testkit.Context(t), &fair.Reservation{Size: math.MaxInt}))
 	testkit.Eventually(t, "queries that wait for a worker", func() error {
-		free := 1024 - int(queries.Used())
+		free := 1024*4/5 - int(queries.Used())
 		if free == 0 {
 			return nil
 		}
@@ -179,7 +179,7 @@ func TestAForwarderServesOtherServicesDuringAFlood(t *testing.T) {
 	}
 }
 
-func TestAForwarderRepeatsAQueryThatWasPreempted(t *testing.T) {
+func TestAForwarderDelaysABurstForOneService(t *testing.T) {
 	bubble.Serial(t, func(t *testing.T) {
 		h := dns.NewForwarder(t.Context(), handlerConfig(), slowServers("consul."))
 		var wg sync.WaitGroup

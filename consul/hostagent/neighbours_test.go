@@ -108,9 +108,9 @@ func TestForwardedWaitsCountForTheirVerifiedToken(t *testing.T) {
 		target := "/v1/health/service/web?wait=2s&index=" +
 			f.do("GET", "/v1/health/service/web", "").Header.Get("X-Consul-Index")
 		kept := h.begin("GET", target, greedy)
-		revoked := h.begin("GET", target, greedy)
+		refused := h.begin("GET", target, greedy)
 		served := h.begin("GET", target, modest)
-		assert.Equal(t, 429, <-revoked)
+		assert.Equal(t, 429, <-refused)
 		assert.Equal(t, 200, <-served)
 		assert.Equal(t, 200, <-kept)
 	})

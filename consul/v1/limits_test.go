@@ -42,10 +42,6 @@ func TestUnreadResponsesStayInTheBudgetInV1(t *testing.T) {
 	}, frontendV1)
 }
 
-func TestARepeatedReadWaitsOnceInV1(t *testing.T) {
-	frontendtest.RepeatedReadWaitsOnce(t, "/v1/kv/k/0", frontendV1)
-}
-
 func TestResponsesEndWithTheirTokenInV1(t *testing.T) {
 	frontendtest.ResponsesEndWithTheirToken(t,
 		[]string{"/v1/kv/k/?recurse", "/v1/health/service/s?index=1"}, frontendV1)

@@ -27,7 +27,7 @@ const (
 	// are about.
 	txnTries = 16
 	// resultMemory is the usual memory for sending one large result, in bytes. A transaction waits
-	// for it, because its handler cannot run again.
+	// for it before it is applied.
 	resultMemory = 2 * keys.MaxValueLen
 )
 

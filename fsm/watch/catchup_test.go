@@ -17,7 +17,7 @@ import (
 
 // waitingForMemory returns a subscription whose read of the history has outlasted a call of Next.
 // The test holds all memory for pages. The history has one change, at index 1.
-func waitingForMemory(t *testing.T) (*Hub, *Subscription, *fair.Reservation) {
+func waitingForMemory(t *testing.T) (*Hub, *Subscription, *fair.Claim) {
 	t.Helper()
 	db, err := mvcc.Open(mvcc.Options{InMemory: true}, nil)
 	require.NoError(t, err)
@@ -30,8 +30,8 @@ func waitingForMemory(t *testing.T) (*Hub, *Subscription, *fair.Reservation) {
 	require.NoError(t, err)
 
 	h := NewHub(db, 0)
-	all := &fair.Reservation{Size: maxPagesBytes}
-	require.NoError(t, h.pages.Take(t.Context(), all))
+	all := &fair.Claim{Quota: h.pages}
+	require.True(t, all.TryAdd(fair.System, maxPagesBytes*4/5))
 	sub, err := h.Subscribe(Filter{}, 0)
 	require.NoError(t, err)
 	t.Cleanup(sub.Close)
@@ -50,11 +50,10 @@ func nextWithKeepalive(sub *Subscription) ([]Event, error) {
 
 func TestAReadOfTheHistoryOutlastsTheKeepalive(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		h, sub, all := waitingForMemory(t)
-		h.pages.Shrink(all, maxPagesBytes-pageBytes)
+		_, sub, all := waitingForMemory(t)
+		all.Shrink(maxPagesBytes*4/5 - 2*pageBytes)
 		synctest.Wait()
-		// too little is left for a new read
-		require.NoError(t, h.pages.Take(t.Context(), &fair.Reservation{Size: pageBytes / 2}))
+		require.True(t, all.TryAdd(fair.System, pageBytes*3/2)) // too little is left for a new read
 		events, err := nextWithKeepalive(sub)
 		require.NoError(t, err, "the keepalive has cancelled the read")
 		require.Len(t, events, 1)
@@ -68,7 +67,7 @@ func TestCloseEndsAReadOfTheHistory(t *testing.T) {
 			if !completes {
 				sub.Close()
 			}
-			h.pages.Release(all)
+			all.Release()
 			synctest.Wait()
 			sub.Close()
 			require.Zero(t, h.pages.Used(), "the subscription still holds memory")
@@ -81,7 +80,7 @@ func TestAReadOfTheHistoryIsDroppedWhenTheStateIsReplaced(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		h, sub, all := waitingForMemory(t)
 		h.Suspend()
-		h.pages.Release(all)
+		all.Release()
 		_, err := nextWithKeepalive(sub)
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 		h.Resume(1)
@@ -90,32 +89,14 @@ func TestAReadOfTheHistoryIsDroppedWhenTheStateIsReplaced(t *testing.T) {
 	})
 }
 
-func TestStalledConsumersAreEvicted(t *testing.T) {
+func TestStalledConsumersLeavePagesForOthers(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		h, first, all := waitingForMemory(t)
-		first.Close()
-		flooder := fair.Tenant{Group: "flooder"}
-		h.pages.Release(all)
-		require.NoError(t, h.pages.Take(t.Context(), &fair.Reservation{
-			Tenant: flooder,
-			Size:   maxPagesBytes - pageBytes,
-		}))
-		stalled := make(chan struct{}, 10)
-		for range cap(stalled) { // the first one keeps its page, and the others wait
-			sub, err := h.Subscribe(Filter{}, 0)
-			require.NoError(t, err)
-			defer sub.Close()
-			sub.OnStall(func() { stalled <- struct{}{} })
-			go func() { _, _, _ = sub.Next(fair.NewContext(t.Context(), flooder)) }()
-		}
-		time.Sleep(2 * stallTime)
-		require.Empty(t, stalled, "no other tenant needs the memory")
-
+		h, _, _ := waitingForMemory(t)
 		sub, err := h.Subscribe(Filter{}, 0)
 		require.NoError(t, err)
 		defer sub.Close()
-		_, err = nextWithKeepalive(sub)
+		events, _, err := sub.Next(fair.NewContext(t.Context(), fair.Tenant{Group: "other"}))
 		require.NoError(t, err)
-		require.Len(t, stalled, 1)
+		require.Len(t, events, 1)
 	})
 }

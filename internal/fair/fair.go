@@ -1,9 +1,9 @@
 // Package fair shares a bounded resource among tenants, so that none of them can lock the others
-// out. It has one rule: a tenant may use all free capacity, and when there is none, capacity passes
-// from the tenant that has the most to one that has less. This is max-min fairness.
+// out.
 //
-// Most users need only a [Pool]. A resource with further rules builds on the parts of a pool, [Set]
-// and [Queue]. See DESIGN.md.
+// A [Quota] is for capacity that a client keeps as long as it wants: each tenant must leave a
+// reserve. A [Pool] is for short work, and serves the smallest tenant next. [Connections] closes the
+// connections of the largest tenant. See DESIGN.md.
 package fair
 
 import (

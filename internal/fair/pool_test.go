@@ -2,7 +2,6 @@ package fair
 
 import (
 	"context"
-	"strconv"
 	"testing"
 	"testing/synctest"
 
@@ -10,52 +9,6 @@ import (
 )
 
 var alice, bob, carol = Tenant{Group: "alice"}, Tenant{Group: "bob"}, Tenant{Group: "carol"}
-
-// fill takes reservations that can be revoked until the tenant is refused, and returns their
-// number.
-func fill(t *testing.T, p *Pool, o Tenant) int {
-	t.Helper()
-	for n := 0; ; n++ {
-		err := p.Take(t.Context(), &Reservation{Tenant: o, Revoke: func() {}})
-		if err != nil {
-			require.ErrorIs(t, err, ErrShare)
-			return n
-		}
-	}
-}
-
-func TestGreedyTenantsEndWithEqualShares(t *testing.T) {
-	p := NewPool(120)
-	require.Equal(t, 120, fill(t, p, alice), "free capacity is for anyone")
-	require.Equal(t, 60, fill(t, p, bob))
-	require.Equal(t, 40, fill(t, p, carol))
-	require.Zero(t, fill(t, p, alice))
-	require.EqualValues(t, 120, p.Used())
-}
-
-func TestAGroupGainsNothingFromManyMembers(t *testing.T) {
-	p := NewPool(100)
-	fill(t, p, alice)
-	for i := range 20 {
-		require.Positive(t, fill(t, p, Tenant{Member: strconv.Itoa(i)}), "members share the part of their group")
-	}
-	held, _ := p.held.Held(alice)
-	require.EqualValues(t, 50, held)
-}
-
-func TestTheNewestReservationsAreRevoked(t *testing.T) {
-	p := NewPool(10)
-	var revoked []int
-	reservations := make([]Reservation, 5)
-	for i := range reservations {
-		reservations[i] = Reservation{Tenant: alice, Size: 2, Revoke: func() { revoked = append(revoked, i) }}
-		require.NoError(t, p.Take(t.Context(), &reservations[i]))
-	}
-	require.NoError(t, p.Take(t.Context(), &Reservation{Tenant: bob, Size: 3}))
-	require.Equal(t, []int{4, 3}, revoked)
-	p.Release(&reservations[4])
-	require.EqualValues(t, 9, p.Used(), "a revoked reservation is not released twice")
-}
 
 func TestASmallerTenantGetsTheNextRelease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

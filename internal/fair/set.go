@@ -6,7 +6,7 @@ import (
 	"maps"
 )
 
-// Set records which tenant holds which items, and finds the tenant to preempt. Its results
+// Set records which tenant holds which items, and finds the largest tenant. Its results
 // depend only on the order of the calls, and each call takes logarithmic time. The zero value is
 // empty. It is not safe for concurrent use.
 type Set[T comparable] struct {
@@ -51,19 +51,11 @@ func (s *Set[T]) Has(item T) bool { return s.items[item] != nil }
 // All returns the items in no particular order.
 func (s *Set[T]) All() iter.Seq[T] { return maps.Keys(s.items) }
 
-// Of returns the items of a tenant, the oldest first. The tenant must have an item.
-func (s *Set[T]) Of(t Tenant) iter.Seq[T] {
-	return func(yield func(T) bool) {
-		for e := s.members[t].oldest; e != nil; e = e.newer {
-			if !yield(e.item) {
-				return
-			}
-		}
-	}
-}
-
 // TenantOf returns the tenant of an item, which must be in the set.
 func (s *Set[T]) TenantOf(item T) Tenant { return s.items[item].member.tenant }
+
+// sizeOf returns the size of an item, which must be in the set.
+func (s *Set[T]) sizeOf(item T) int64 { return s.items[item].size }
 
 // Held returns how much a tenant holds, and how much its whole group holds.
 func (s *Set[T]) Held(t Tenant) (member, group int64) {
@@ -119,7 +111,7 @@ func (s *Set[T]) Move(item T, to Tenant) {
 // oldest item. The set must not be empty.
 func (s *Set[T]) Largest() Tenant { return s.all.largestMember().tenant }
 
-// Victim returns the tenant to preempt so that t can take size more. ok is false if there is
+// Victim returns the tenant that should yield so that t can take size more. ok is false if there is
 // none, which means that t has reached its share.
 //
 // A victim holds more than t will hold afterwards, or the two would displace each other forever. It

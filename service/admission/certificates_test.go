@@ -16,7 +16,7 @@ func TestTheCertificatesOfClientsAreBounded(t *testing.T) {
 	ca := certstest.New(t)
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
-	secure := tls.NewListener(newListener(ln, 16, &budget{}), Secure(&tls.Config{
+	secure := tls.NewListener(smallPools().Listen(ln), Secure(&tls.Config{
 		Certificates: []tls.Certificate{ca.Padded(ca.Node("node"), 0)},
 		ClientAuth:   tls.VerifyClientCertIfGiven, ClientCAs: ca.Trust().RootCAs, SessionTicketsDisabled: true,
 	}))
@@ -25,7 +25,7 @@ func TestTheCertificatesOfClientsAreBounded(t *testing.T) {
 	upload := func(certs ...tls.Certificate) error {
 		cfg := ca.Trust()
 		cfg.Certificates = certs
-		cfg.NextProtos = []string{"h2"} // no budget counts the bytes of such a client
+		cfg.NextProtos = []string{"h2"} // nothing else counts the bytes of such a client
 		go func() {
 			if conn, err := tls.Dial("tcp", ln.Addr().String(), cfg); err == nil {
 				_, _ = conn.Write(make([]byte, 64<<10))

@@ -13,27 +13,21 @@ import (
 	"github.com/neogan74/konsul/service/apierror"
 )
 
-const maxMemory, memoryTimeout, stallTimeout = 1 << 20, 10 * time.Second, 5 * time.Second
+const maxMemory, memoryTimeout = 8 << 20, 10 * time.Second
 
-// smallPools admits two requests and two waits.
+// smallPools admits two requests.
 func smallPools() *Pools {
 	return New(Config{
-		MaxInFlight: 2, MaxWaiting: 2,
-		MaxMemory: maxMemory, MemoryTimeout: memoryTimeout, StallTimeout: stallTimeout,
+		MaxInFlight: 2, MaxWaiting: 2, MaxConnections: 16,
+		MaxMemory: maxMemory, MemoryTimeout: memoryTimeout,
 	})
 }
 
-// open returns the ticket of an HTTP/2 request from 10.0.0.host.
+// open returns the ticket of a request from 10.0.0.host.
 func open(ctx context.Context, p *Pools, host string) *Ticket {
-	return openWith(ctx, p, host, http.MethodGet)
-}
-
-func openWith(ctx context.Context, p *Pools, host, method string) *Ticket {
-	r := httptest.NewRequestWithContext(ConnContext(ctx, new(conn)), method, "/", nil)
+	r := httptest.NewRequestWithContext(ctx, http.MethodGet, "/", nil)
 	r.RemoteAddr = "10.0.0." + host + ":1"
-	r.ProtoMajor = 2
-	ticket, _ := p.NewTicket(httptest.NewRecorder(), r, false)
-	return ticket
+	return p.NewTicket(httptest.NewRecorder(), r, false)
 }
 
 func TestAWaitingRequestIsNotInProgress(t *testing.T) {
@@ -56,7 +50,7 @@ func TestAWaitingRequestIsNotInProgress(t *testing.T) {
 }
 
 func TestWorkerSlots(t *testing.T) {
-	p := smallPools()
+	p := New(Config{MaxMemory: 1 << 40})
 	var last *Ticket
 	for range workers() {
 		last = open(t.Context(), p, "1")
@@ -76,25 +70,19 @@ func TestWorkerSlots(t *testing.T) {
 	require.EqualValues(t, workers(), p.workers.Used())
 }
 
-func TestAJobReplacesOneWithAStalledClient(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		p := smallPools()
-		first, second := open(t.Context(), p, "1"), open(t.Context(), p, "2")
-		endFirst, err := first.BeginJob(RestoreJob)
-		require.NoError(t, err)
-		first.Client().AwaitBody()
-
-		time.Sleep(stallTimeout)
-		_, err = second.BeginJob(RestoreJob)
-		require.ErrorContains(t, err, "another restore")
-
-		time.Sleep(time.Millisecond)
-		_, err = second.BeginJob(RestoreJob)
-		require.NoError(t, err)
-		require.True(t, first.SlotLost())
-
-		endFirst() // this must not free the slot of the second job
-		_, err = first.BeginJob(RestoreJob)
-		require.ErrorContains(t, err, "another restore")
-	})
+func TestOneClientLeavesJobsToAnotherAddressAndAnotherName(t *testing.T) {
+	p := smallPools()
+	begin := func(name, host string) error {
+		ticket := open(t.Context(), p, host)
+		ticket.SetName(name)
+		_, err := ticket.BeginJob(BackupJob)
+		return err
+	}
+	for range 4 {
+		require.NoError(t, begin("", "1"))
+	}
+	require.ErrorContains(t, begin("", "1"), "too many backups")
+	require.NoError(t, begin("", "2"))
+	require.ErrorContains(t, begin("", "3"), "too many backups")
+	require.NoError(t, begin("operator", "1"))
 }

@@ -11,8 +11,10 @@ import (
 	"sync"
 
 	"github.com/neogan74/konsul/fsm"
+	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/service/admission"
@@ -29,9 +31,7 @@ type KV struct {
 	// attempts maps each key for which this node proposes an acquisition to a channel that is
 	// closed afterwards.
 	attempts sync.Map
-	// yamlSlot allows one check of YAML at a time. A hostile value takes more memory than the API's
-	// whole budget.
-	yamlSlot chan struct{}
+	yaml     *fair.Quota // of maxYAML
 }
 
 // Node has the methods of a node that KV uses. Its views are not filtered by permissions.
@@ -50,7 +50,7 @@ type Node interface {
 
 // New returns the operations on the keys of a node.
 func New(b *request.Backend, node Node) *KV {
-	return &KV{backend: b, node: node, yamlSlot: make(chan struct{}, 1)}
+	return &KV{backend: b, node: node, yaml: fair.NewQuota(maxYAML)}
 }
 
 // ErrKeyNotFound means that a key does not exist, or that the view hides it.
@@ -87,7 +87,31 @@ func (k *KV) Open(
 		all.Close()
 		return nil, err
 	}
-	return request.ViewFor(ctx, c, all), nil
+	v = request.ViewFor(ctx, c, all)
+	if len(names) == 1 {
+		return &keyView{v, c.Ticket()}, nil
+	}
+	return v, nil
+}
+
+// keyView is the view of a get, which may have no worker slot and so no memory for its response.
+type keyView struct {
+	request.View
+	ticket *admission.Ticket
+}
+
+// KV reserves the memory for sending a large value. It does not keep the value while it waits.
+func (v *keyView) KV(key []byte) (*record.KV, error) {
+	rec, err := v.View.KV(key)
+	size := len(rec.GetValue())
+	memory := 3 * size // with its encoding and the buffer that sends it
+	if size <= admission.SmallSize || v.ticket.TryPlan(memory) {
+		return rec, err
+	}
+	if err := v.ticket.Take(admission.Planned, memory); err != nil {
+		return nil, err
+	}
+	return v.View.KV(key)
 }
 
 // acquireWorker waits until a request for n keys may build its response.

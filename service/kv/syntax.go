@@ -4,13 +4,22 @@ import (
 	"context"
 	"time"
 
+	"github.com/neogan74/konsul/internal/fair"
+	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/syntax"
 	"github.com/neogan74/konsul/service/apierror"
 	"github.com/neogan74/konsul/service/request"
 )
 
-// yamlWait bounds the wait for KV.yamlSlot. It is longer than one check.
-const yamlWait = 15 * time.Second
+const (
+	// maxYAML bounds the bytes of YAML that are checked at a time, each of which can take 200 bytes
+	// of memory. One client can check the largest value, and leaves a reserve for the others.
+	maxYAML = keys.MaxValueLen * 5 / 4
+	// minYAML is the least that a check counts for, which bounds the checks that run at a time.
+	minYAML = 16 << 10
+	// yamlWait bounds the wait for a check. It is longer than one check.
+	yamlWait = 15 * time.Second
+)
 
 // CheckSyntax is Language.Check within the node's memory. It may release the caller's worker slot.
 // It is expensive, so check first that the caller may write the value.
@@ -19,14 +28,13 @@ func (k *KV) CheckSyntax(
 ) (*syntax.Problem, error) {
 	if language == syntax.YAML {
 		c.Ticket().ReleaseWorker()
-		select {
-		case k.yamlSlot <- struct{}{}:
-			defer func() { <-k.yamlSlot }()
-		case <-time.After(yamlWait):
-			return nil, apierror.Overloaded("the node is checking the YAML of other users: try again")
-		case <-ctx.Done():
-			return nil, apierror.ErrClientGone
+		wait, cancel := context.WithTimeout(ctx, yamlWait)
+		defer cancel()
+		memory := &fair.Claim{Quota: k.yaml}
+		if err := memory.Add(wait, c.Tenant(), int64(max(len(value), minYAML))); err != nil {
+			return nil, apierror.Overloaded("the node is checking too much YAML at the same time: try again")
 		}
+		defer memory.Release()
 	}
 	return language.Check(ctx, value), nil
 }

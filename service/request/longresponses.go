@@ -18,8 +18,8 @@ const (
 
 // Receiver is the client of a response. Any goroutine may call its methods.
 type Receiver interface {
-	// Stalled returns how long the client has not read; 0 if that is a normal pause.
-	Stalled() time.Duration
+	// Stalled reports whether the client has not read for longer than a normal pause.
+	Stalled() bool
 	// Cut ends the response so that the client gets an error.
 	Cut()
 }
@@ -88,7 +88,7 @@ func (c *Caller) Sending(client Receiver) (done func()) {
 }
 
 // Flowing reports whether r is sending to a client that reads. Call it inside LongRequests.All.
-func (r *LongRequest) Flowing() bool { return r.response != nil && r.response.client.Stalled() == 0 }
+func (r *LongRequest) Flowing() bool { return r.response != nil && !r.response.client.Stalled() }
 
 // ReviewResponses cuts the responses whose source must not be used any more.
 func (l *LongRequests) ReviewResponses() {
@@ -106,5 +106,5 @@ func (r *longResponse) mustEnd(who *acl.Identity) bool {
 		return true
 	}
 	needed := (r.state != nil && r.state.Contended()) || (r.shared != nil && r.shared.Crowded())
-	return needed && r.client.Stalled() > 0
+	return needed && r.client.Stalled()
 }

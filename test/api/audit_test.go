@@ -195,19 +195,17 @@ func TestPaddingKeepsNoChangeOutOfTheAuditLog(t *testing.T) {
 	})
 }
 
-func TestARevokedWatchIsAuditedAsRefused(t *testing.T) {
+func TestARefusedWatchIsAudited(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		path := filepath.Join(t.TempDir(), "audit.log")
 		log := frontendtest.OpenAudit(path, false)
 		t.Cleanup(log.Close)
 		l := apitest.NewLocal(t)
 		large, largeID := l.Token(t, `{"keys":{"":"read"}}`, 0)
-		small, _ := l.Token(t, `{"keys":{"":"read"}}`, 0)
 		s := apitest.Start(t,
 			apitest.Config{Service: service.Config{ACL: true, Audit: log}, HTTP: api.Config{MaxWaiting: 2}}, l, nil)
 		s.Watch("/watch?key=a", "X-Konsul-Token", large)
-		s.Watch("/watch?key=a", "X-Konsul-Token", large, "X-Request-Id", "newest")
-		s.Watch("/watch?key=a", "X-Konsul-Token", small)
+		s.Get("/watch?key=a", "X-Konsul-Token", large, "X-Request-Id", "newest").Want(429)
 
 		lines, _ := frontendtest.AuditLines(t, path, 1)
 		require.Equal(t, 429, lines["newest"].Status)

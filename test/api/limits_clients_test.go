@@ -15,8 +15,10 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
+	"github.com/neogan74/konsul/api/native"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/security/acl"
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/service"
@@ -98,23 +100,38 @@ func TestASmallResponseIsNotInProgressWhileItIsSent(t *testing.T) {
 
 func TestAnonymousClientsCannotTakeAllWatches(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		s, _, token := startWithOpenKeys(t, api.Config{MaxWaiting: 4})
+		s, _, token := startWithOpenKeys(t, api.Config{MaxWaiting: 5})
 		const watch, read = "/watch?key=a", "/kv/a?index=1"
 		kept := s.Watch(watch)
 		s.Watch(watch)
-		revokedWatch := s.Watch(watch)
-		revokedRead := apitest.Blocked(t, s, read)
+		s.Watch(watch)
+		keptRead := apitest.Blocked(t, s, fmt.Sprint("/kv/a?index=", s.Put("/kv/b", "x").Index()))
 		s.Get(watch).Want(429, "overloaded")
-
-		s.Watch(watch, token...)
-		(<-revokedRead).Want(429, "overloaded")
-		own := s.Watch(watch, token...)
-		require.Contains(t, revokedWatch.Next().Data, "overloaded")
-		s.Get(watch, token...).Want(429, "overloaded") // half of the slots is its share
 		s.Get(read).Want(429, "overloaded")
 
+		own := s.Watch(watch, token...)
 		s.Put("/kv/a", "x")
 		require.Equal(t, kept.Next(), own.Next())
+		(<-keptRead).Want(200)
+	})
+}
+
+// The documented number needs the default limits of both watches and connections. A flood of
+// connections then ends none of the watches, even from their own address.
+func TestOneApplicationGetsTheDocumentedWatches(t *testing.T) {
+	testkit.Long(t)
+	bubble.Test(t, func(t *testing.T) {
+		const documented, watch = 10_000, "GET /watch?key=a HTTP/1.1\r\nHost: localhost\r\n\r\n"
+		s := greedy(t, apitest.Config{Native: native.Config{Keepalive: time.Hour}})
+		for range documented {
+			require.Equal(t, 200, readStatus(send(t, s.HTTP.Listener.Addr().String(), "", watch)))
+		}
+		s.Get("/watch?key=a").Want(429, "overloaded")
+		for range 7000 {
+			send(t, s.HTTP.Listener.Addr().String(), "", "")
+		}
+		require.Equal(t, 200, readStatus(hostile(t, s, watch)))
+		require.EqualValues(t, documented+1, apitest.Metric(t, s, "konsul_watchers"))
 	})
 }
 
@@ -130,15 +147,14 @@ func TestAnonymousClientsCannotTakeAllConnections(t *testing.T) {
 		for range 8 {
 			apitest.Raw(t, s, "DELETE /kv/a HTTP/1.1\r\nHost: localhost\r\n\r\n")
 		}
-		s.Get("/kv/a").Want(429, "overloaded")
 		s.Get("/kv/a", token...).Want(404)
 	})
 }
 
-// Accept waits until a connection is examined, so that must not depend on another machine.
-func TestAConnectionIsExaminedWithoutTheLeader(t *testing.T) {
+// The check of a token may wait for the leader. A flood must not displace the connection meanwhile.
+func TestAConnectionGetsItsNameWithoutTheLeader(t *testing.T) {
 	t.Parallel()
-	s, node, token := startWithOpenKeys(t, api.Config{MaxConnections: 1})
+	s, node, token := startWithOpenKeys(t, api.Config{MaxConnections: 4})
 	asked := make(chan struct{}, 16)
 	elected := make(chan struct{})
 	node.ViewFunc = func(context.Context, raftstore.ReadOptions) (service.StateView, raftstore.ReadInfo, error) {
@@ -151,7 +167,6 @@ func TestAConnectionIsExaminedWithoutTheLeader(t *testing.T) {
 		<-asked
 		return conn
 	}
-	send("invented") // takes the only regular slot
 	own := send(token[1])
 	for range 8 {
 		send("invented")
@@ -159,7 +174,7 @@ func TestAConnectionIsExaminedWithoutTheLeader(t *testing.T) {
 	s.Get("/health/live").Want(200)
 	close(elected)
 	_, err := own.Read(make([]byte, 1))
-	require.NoError(t, err, "the connection was not examined before its request waited")
+	require.NoError(t, err, "the connection had no name before its request waited")
 }
 
 func TestAnonymousClientsDoNotUseTheRateOfAToken(t *testing.T) {

@@ -8,22 +8,21 @@ import (
 	"net"
 	"net/http"
 	"strings"
-	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
-	"github.com/neogan74/konsul/api/native"
-	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/service"
 )
 
-// Clients that send nothing, send slowly or do not read must not block others. The server detects a
-// client that does not read by its socket, so those tests cannot run in a synctest bubble.
+// Clients that send nothing, send slowly or do not read must not block others.
 
 // greedy starts a server with small limits.
 func greedy(t *testing.T, cfg apitest.Config) *apitest.Server {
@@ -40,13 +39,44 @@ func readStatus(conn net.Conn) int {
 	return resp.StatusCode
 }
 
+// send opens a connection from an address, and sends text in the background. Call it in a bubble.
+func send(t *testing.T, to, from, text string) net.Conn {
+	t.Helper()
+	conn, err := bubble.Network{From: from}.DialContext(t.Context(), "tcp", to)
+	require.NoError(t, err)
+	t.Cleanup(func() { _ = conn.Close() })
+	go func() { _, _ = io.WriteString(conn, text) }()
+	return conn
+}
+
+// hostileAddress differs from the address of the test's other requests.
+const hostileAddress = "10.0.0.66"
+
+// hostile is send from hostileAddress. It returns when the node has done what it can.
+func hostile(t *testing.T, s *apitest.Server, text string) net.Conn {
+	t.Helper()
+	conn := send(t, s.HTTP.Listener.Addr().String(), hostileAddress, text)
+	synctest.Wait()
+	return conn
+}
+
+// wantNoWait fails if the requests in do wait for anything. Call it in a bubble.
+func wantNoWait(t *testing.T, do func()) {
+	t.Helper()
+	begin := time.Now()
+	do()
+	require.Less(t, time.Since(begin), 100*time.Millisecond)
+}
+
+func rawGet(target string) string { return "GET " + target + " HTTP/1.1\r\nHost: localhost\r\n\r\n" }
+
 // wantProbes checks that health checks are served in time. Call it in a bubble.
 func wantProbes(t *testing.T, s *apitest.Server) {
 	t.Helper()
 	for _, path := range []string{"/health/live", "/health/ready", "/health"} {
 		begin := time.Now()
-		got := readStatus(apitest.Raw(t, s, "GET "+path+" HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n"))
-		if got != 200 {
+		probe := apitest.Raw(t, s, "GET "+path+" HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")
+		if got := readStatus(probe); got != 200 {
 			t.Errorf("%s: status %d", path, got)
 		}
 		// far more than it needs, far less than any timeout of the server
@@ -61,7 +91,7 @@ func rawPut(path string, length int, body string) string {
 		path, length, body)
 }
 
-func TestStalledConnectionsAreEvicted(t *testing.T) {
+func TestSilentConnectionsAreDisplaced(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := greedy(t, apitest.Config{HTTP: api.Config{MaxConnections: 20}})
 		var stalled []net.Conn
@@ -99,7 +129,7 @@ func TestWatchesLeaveConnectionsForOthers(t *testing.T) {
 	})
 }
 
-// When all connections are busy, health checks still work and other requests are refused.
+// When all connections are busy, health checks still work.
 func TestProbesGetThroughBusyConnections(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		local := apitest.NewLocal(t)
@@ -123,15 +153,8 @@ func TestProbesGetThroughBusyConnections(t *testing.T) {
 			return strings.Contains(string(s.Get("/metrics").Body), "konsul_http_requests_in_flight 8")
 		})
 		wantProbes(t, s)
-		if got := readStatus(apitest.Raw(t, s, "GET /kv/a HTTP/1.1\r\nHost: localhost\r\n\r\n")); got != 429 {
-			t.Errorf("one connection too many: status %d", got)
-		}
 		release()
-		for _, conn := range busy {
-			if got := readStatus(conn); got != 404 {
-				t.Errorf("a request that was worked for: status %d", got)
-			}
-		}
+		require.Equal(t, 404, readStatus(busy[7]))
 	})
 }
 
@@ -161,101 +184,69 @@ func TestUnfinishedBodiesShareABudget(t *testing.T) {
 		large := strings.Repeat("v", 400<<10)
 		var unfinished []net.Conn
 		for range 30 {
-			unfinished = append(unfinished, apitest.Raw(t, s, rawPut("/kv/large", len(large)+1, large)))
-			if used := apitest.Metric(t, s, "konsul_http_memory_bytes"); used > budget {
-				t.Fatalf("%v bytes are in use", used)
-			}
+			unfinished = append(unfinished, hostile(t, s, rawPut("/kv/large", len(large)+1, large)))
+			require.LessOrEqual(t, apitest.Metric(t, s, "konsul_http_memory_bytes"), float64(budget))
 		}
-		s.Put("/kv/small", "x").Want(200)
-		s.Put("/kv/other", large).Want(200)
-		// Further requests on its connection would have a cancelled context.
-		resp, err := http.ReadResponse(bufio.NewReader(unfinished[0]), nil)
-		if err != nil || resp.StatusCode != http.StatusTooManyRequests || !resp.Close {
-			t.Errorf("the slowest client got %v, %v; want 429 and the end of the connection", resp, err)
-		}
+		wantNoWait(t, func() {
+			require.Equal(t, 200, readStatus(hostile(t, s, rawPut("/kv/small", 1, "x"))))
+			s.Put("/kv/other", large).Want(200)
+		})
+		require.Equal(t, 429, readStatus(unfinished[29]))
 		for _, conn := range unfinished {
 			_ = conn.Close()
 		}
-		testkit.Until(t, "the release of the memory", func() bool {
-			return apitest.Metric(t, s, "konsul_http_memory_bytes") == 0
-		})
+		testkit.Until(t, "the release of the memory",
+			func() bool { return apitest.Metric(t, s, "konsul_http_memory_bytes") == 0 })
 	})
-}
-
-// dialNarrow opens a connection with small buffers at both ends. With the large segments of
-// loopback, the kernel would buffer megabytes for the server.
-func dialNarrow(t *testing.T, s *apitest.Server) net.Conn {
-	t.Helper()
-	d := net.Dialer{Control: func(_, _ string, c syscall.RawConn) error {
-		return c.Control(func(fd uintptr) {
-			_ = syscall.SetsockoptInt(int(fd), syscall.IPPROTO_TCP, syscall.TCP_MAXSEG, 1400)
-			_ = syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_RCVBUF, 32<<10)
-		})
-	}}
-	conn, err := d.DialContext(t.Context(), "tcp", s.HTTP.Listener.Addr().String())
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = conn.Close() })
-	_ = conn.SetDeadline(time.Now().Add(testkit.Timeout))
-	return conn
 }
 
 func TestSlowReadersShareABudget(t *testing.T) {
-	testkit.Long(t)
-	t.Parallel()
-	s := greedy(t, apitest.Config{
-		HTTP:    api.Config{MaxMemory: 2 << 20},
-		Service: service.Config{ReadTimeout: testkit.Timeout},
-	})
-	large := strings.Repeat("v", 512<<10)
-	s.Put("/kv/large", large).Want(200)
-	// Each reader gets its memory before the next request begins. A reader that still waited could
-	// take the memory of the last put, whose client counts as stalled until its body is read.
-	for i := range 6 { // twice as many as the budget serves
-		conn := dialNarrow(t, s)
-		fmt.Fprintf(conn, "GET /kv/large?raw=%t HTTP/1.1\r\nHost: localhost\r\n\r\n", i%2 == 0)
-		if got := readStatus(conn); got != 200 {
-			t.Fatalf("reader %d: status %d", i, got)
+	bubble.Test(t, func(t *testing.T) {
+		const budget = 2 << 20
+		s := greedy(t, apitest.Config{HTTP: api.Config{MaxMemory: budget}})
+		large := strings.Repeat("v", 512<<10)
+		s.Put("/kv/large", large).Want(200)
+		for i := range 6 { // more than the budget serves
+			hostile(t, s, rawGet(fmt.Sprint("/kv/large?raw=", i%2 == 0)))
 		}
-	}
-	if got := s.Get("/kv/large?raw=true").Want(200); len(got.Body) != len(large) {
-		t.Errorf("%d bytes", len(got.Body))
-	}
-	s.Put("/kv/other", large).Want(200)
+		require.InDelta(t, budget*3/4, apitest.Metric(t, s, "konsul_http_memory_bytes"), budget/4)
+		wantNoWait(t, func() {
+			require.Len(t, s.Get("/kv/large?raw=true").Want(200).Body, len(large))
+			s.Put("/kv/other", large).Want(200)
+			require.Equal(t, 404, readStatus(hostile(t, s, rawGet("/kv/small"))), "a small get needs no memory")
+		})
+	})
 }
 
 // One change wakes all blocking reads of a key, even if their clients do not read.
 func TestBlockingReadsShareABudget(t *testing.T) {
-	t.Parallel()
-	const budget, reads = 2 << 20, 100
-	s := greedy(t, apitest.Config{
-		HTTP:    api.Config{MaxMemory: budget},
-		Service: service.Config{ReadTimeout: testkit.Timeout},
+	bubble.Test(t, func(t *testing.T) {
+		const budget, reads = 2 << 20, 100
+		s := greedy(t, apitest.Config{HTTP: api.Config{MaxMemory: budget}})
+		large := strings.Repeat("v", 300<<10)
+		index := s.Put("/kv/large", large).Want(200).Index()
+		var waiting []net.Conn
+		for range reads {
+			waiting = append(waiting, hostile(t, s, rawGet(fmt.Sprint("/kv/large?index=", index))))
+		}
+		s.Put("/kv/large", large).Want(200)
+		synctest.Wait()
+		require.LessOrEqual(t, apitest.Metric(t, s, "konsul_http_memory_bytes"), float64(budget))
+		wantNoWait(t, func() {
+			s.Put("/kv/other", large).Want(200)
+			s.Get("/kv/other").Want(200)
+		})
+		statuses := make(chan int, reads)
+		for _, conn := range waiting {
+			go func() {
+				statuses <- readStatus(conn)
+				_ = conn.Close()
+			}()
+		}
+		for range reads {
+			require.Equal(t, 200, <-statuses)
+		}
 	})
-	large := strings.Repeat("v", 300<<10)
-	index := s.Put("/kv/large", large).Want(200).Index()
-	var waiting []net.Conn
-	for range reads {
-		waiting = append(waiting,
-			apitest.Raw(t, s, fmt.Sprintf("GET /kv/large?index=%d HTTP/1.1\r\nHost: localhost\r\n\r\n", index)))
-	}
-	testkit.Until(t, "all reads to block", func() bool { return apitest.Metric(t, s, "konsul_http_waiting") == reads })
-	s.Put("/kv/large", large).Want(200)
-	for i, conn := range waiting {
-		// a response of a few KiB is not refused
-		if used := apitest.Metric(t, s, "konsul_http_memory_bytes"); used > budget+64<<10 {
-			t.Fatalf("%v bytes are in use", used)
-		}
-		// Ten stalled clients stay. The budget serves six of them at a time, for a second.
-		if i%10 != 9 {
-			_ = conn.Close()
-		}
-	}
-	s.Put("/kv/other", large).Want(200)
-	if got := readStatus(waiting[reads-1]); got != 200 {
-		t.Errorf("a blocking read: status %d", got)
-	}
 }
 
 func TestUnfinishedHeadersShareTheBudget(t *testing.T) {
@@ -270,6 +261,24 @@ func TestUnfinishedHeadersShareTheBudget(t *testing.T) {
 		s.Put("/kv/a", "x").Want(200)
 		s.Put("/kv/large", strings.Repeat("v", 100<<10)).Want(200)
 	})
+}
+
+// A header of tiny fields takes many times its size. It may also arrive with the previous request.
+func TestUnfinishedHeadersAreBounded(t *testing.T) {
+	unfinished := "GET / HTTP/1.1\r\n" + headerFields(600)
+	for name, text := range map[string]string{"first": unfinished, "pipelined": rawGet("/health/live") + unfinished} {
+		bubble.Run(t, name, func(t *testing.T) {
+			s := greedy(t, apitest.Config{HTTP: api.Config{MaxMemory: 2 << 20}})
+			other := apitest.Raw(t, s, "GET /health/live HTTP/1.1\r\nHost: localhost\r\n")
+			for range 200 {
+				hostile(t, s, text)
+			}
+			require.Less(t, apitest.Metric(t, s, "konsul_http_connections"), 30.0)
+			_, err := io.WriteString(other, "\r\n")
+			require.NoError(t, err)
+			require.Equal(t, 200, readStatus(other))
+		})
+	}
 }
 
 // A client that sends everything before it reads gets the response to a refused request, and so
@@ -303,91 +312,58 @@ func TestRefusedRequestsGetTheirResponse(t *testing.T) {
 	})
 }
 
-// Watches whose clients do not read end when they hold too much memory, and can be resumed.
+// Watches whose clients do not read keep events that the node would otherwise drop.
 func TestWatchesThatDoNotReadShareABudget(t *testing.T) {
 	testkit.Long(t)
-	t.Parallel()
-	s := greedy(t, apitest.Config{HTTP: api.Config{MaxMemory: 2 << 20, SendTimeout: time.Hour}})
-	large := strings.Repeat("v", 512<<10)
-	write := func() uint64 { return s.Put("/kv/large", large).Want(200).Index() }
-	live := s.Watch("/watch?prefix=")
-	const stuck = 8
-	for range stuck { // each comes to a stop at other values
-		apitest.Raw(t, s, fmt.Sprintf("GET /watch?prefix=&from=%d HTTP/1.1\r\nHost: localhost\r\n\r\n", write()))
-		live.Next()
-		write()
-		live.Next()
-	}
-	testkit.Until(t, "the end of a watch that does not read", func() bool {
-		write()
-		if got := live.Next(); len(got.Data) < len(large) {
-			t.Fatalf("event %.100q", got.Data)
+	bubble.Serial(t, func(t *testing.T) {
+		const watches, size = 400, 512 << 10
+		s := greedy(t, apitest.Config{})
+		live := s.Watch("/watch?key=large")
+		var stuck []net.Conn
+		for range watches {
+			stuck = append(stuck, hostile(t, s, rawGet("/watch?key=large")))
 		}
-		return apitest.Metric(t, s, "konsul_watchers") < stuck+1
-	})
-}
-
-// Events without values take memory, too.
-func TestWatchesOfEmptyValuesShareTheBudget(t *testing.T) {
-	testkit.Long(t)
-	t.Parallel()
-	l := apitest.NewLocal(t)
-	s := apitest.Start(t, apitest.Config{
-		HTTP:   api.Config{MaxMemory: 1 << 20, SendTimeout: time.Hour},
-		Native: native.Config{Keepalive: 50 * time.Millisecond},
-	}, l, nil)
-	from := s.Put("/kv/first", "").Want(200).Index()
-	txn := new(command.Txn)
-	for i := range 200 {
-		txn.Then = append(txn.Then, &command.Op{Kind: command.Op_SET, Key: fmt.Appendf(nil, "%04000d", i)})
-	}
-	for range 12 { // more than the connection's buffers hold
-		l.Apply0(txn, command.Type_TYPE_TXN)
-	}
-	s.Watch("/watch?key=idle")
-	const stuck = 3
-	for range stuck {
-		got := readStatus(apitest.Raw(t, s,
-			fmt.Sprintf("GET /watch?prefix=&from=%d HTTP/1.1\r\nHost: localhost\r\n\r\n", from)))
-		if got != 200 {
-			t.Fatalf("status %d", got)
-		}
-	}
-	testkit.Until(t, "the end of a watch that does not read", func() bool {
-		return apitest.Metric(t, s, "konsul_watchers") < stuck+1
-	})
-}
-
-// An import or restore whose client is stalled is replaced by the next one.
-func TestStalledTransfersAreEvicted(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		s := greedy(t, apitest.Config{HTTP: api.Config{SendTimeout: 4 * time.Second}})
-		var stalled []net.Conn
-		for range 4 {
-			conn := apitest.Raw(t, s,
-				"POST /import HTTP/1.1\r\nHost: localhost\r\nExpect: 100-continue\r\nContent-Length: 100\r\n"+
-					"\r\n{\"kv\":{")
-			if got := readStatus(conn); got != 100 { // the node asks for the body when the import has its place
-				t.Fatalf("status %d, want 100", got)
+		wantNoWait(t, func() {
+			for range 3 {
+				s.Put("/kv/large", strings.Repeat("v", size)).Want(200)
+				require.Greater(t, len(live.Next().Data), size)
 			}
-			stalled = append(stalled, conn)
-		}
-		testkit.Until(t, "a slot for an import", func() bool {
-			return s.Post("/import", `{"kv":{"a":"b"}}`).Status == 200
 		})
-		s.Get("/export").Want(200)
-		responses := make(chan int, len(stalled))
-		for _, conn := range stalled {
-			go func() { responses <- readStatus(conn) }()
+		// Each watch that has got the event holds two chunks for sending it.
+		holders := apitest.Metric(t, s, "konsul_http_memory_bytes") / (2 * api.ChunkSize)
+		require.InDelta(t, (64<<20)*4/5/size, holders, 5)
+
+		received := make(chan error, watches)
+		for _, conn := range stuck {
+			go func() {
+				_, err := io.CopyN(io.Discard, conn, 3*size)
+				received <- err
+				_ = conn.Close()
+			}()
 		}
-		if got := <-responses; got != 429 {
-			t.Errorf("the evicted import got status %d, want 429", got)
+		for range watches {
+			require.NoError(t, <-received)
 		}
 	})
 }
 
-// A response that waited for the body would hold its memory, and its client would not count as
-// stalled.
+func TestStalledTransfersLeaveASlotForOthers(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s := greedy(t, apitest.Config{})
+		const stalled = "POST /import HTTP/1.1\r\nHost: localhost\r\n" +
+			"Expect: 100-continue\r\nContent-Length: 100\r\n\r\n{\"kv\":{"
+		// The node asks for the body when the import has its slot.
+		for _, want := range []int{100, 100, 100, 100, 429} {
+			require.Equal(t, want, readStatus(hostile(t, s, stalled)))
+		}
+		wantNoWait(t, func() {
+			s.Post("/import", `{"kv":{"a":"b"}}`).Want(200)
+			s.Get("/export").Want(200)
+		})
+	})
+}
+
+// A response that waited for the body would hold its memory meanwhile.
 func TestAResponseDoesNotWaitForAnUnreadBody(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := greedy(t, apitest.Config{})

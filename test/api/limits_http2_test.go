@@ -16,7 +16,6 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
-	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
@@ -103,14 +102,13 @@ func TestUnreadResponsesKeepLargeHeadersInTheBudget(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := secure(t, apitest.Config{HTTP: api.Config{MaxMemory: 256 << 10}})
 		got, _ := drain(s.unreadStreams("10.0.0.66", 4, "\x40\x01a\x00"+strings.Repeat("\xbe", 1000)))
-		require.Equal(t, 2, bytes.Count(got, []byte{0, 0, 4, resetFrame, 0}), "two headers fit into twice the budget")
+		require.Equal(t, 2, bytes.Count(got, []byte{0, 0, 4, resetFrame, 0}), "two headers fit into the quotas")
 	})
 }
 
 func TestUnfinishedHeadersOverTLSAreBounded(t *testing.T) {
-	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
-		s := secure(t, apitest.Config{})
+		s := secure(t, apitest.Config{HTTP: api.Config{MaxMemory: 2 << 20}})
 		begin := func(from string, n int) *tls.Conn {
 			conn := s.dial(from)
 			_, err := io.WriteString(conn, "GET / HTTP/1.1\r\n"+headerFields(n))
@@ -120,7 +118,7 @@ func TestUnfinishedHeadersOverTLSAreBounded(t *testing.T) {
 		}
 		other, first := begin("10.0.0.1", 2000), begin("10.0.0.66", 200)
 		require.Greater(t, s.metric("konsul_http_memory_bytes"), 48e3)
-		for range 511 {
+		for range 100 {
 			begin("10.0.0.66", 200)
 		}
 		for conn, want := range map[*tls.Conn]bool{other: false, first: true} {

@@ -9,6 +9,9 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
@@ -108,7 +111,7 @@ func TestBothVersionsOfHTTPOverTLS(t *testing.T) {
 	}
 }
 
-func TestUnfinishedHandshakesAreEvicted(t *testing.T) {
+func TestUnfinishedHandshakesAreDisplaced(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := secure(t, apitest.Config{HTTP: api.Config{MaxConnections: 20}})
 		for i := range 100 {
@@ -137,54 +140,67 @@ type readerFunc func([]byte) (int, error)
 
 func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
 
-// Streams with unfinished bodies share the budget for memory, and the slowest is evicted, though
-// its connection is used for other requests all the time.
+// hostileClient returns a client of HTTP/2 at hostileAddress.
+func (s *secureServer) hostileClient() *http.Client {
+	tr := s.HTTP2.Transport.(*http.Transport).Clone()
+	tr.DialContext = bubble.Network{From: hostileAddress}.DialContext
+	tr.HTTP2 = &http.HTTP2Config{MaxReceiveBufferPerStream: 64 << 10}
+	s.t.Cleanup(tr.CloseIdleConnections)
+	return &http.Client{Transport: tr}
+}
+
+// Streams with unfinished bodies share the budget for memory, and do not stop their connection.
 func TestStreamsWithUnfinishedBodiesShareABudget(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const budget = 2 << 20
 		s := secure(t, apitest.Config{HTTP: api.Config{MaxMemory: budget}})
 		large := strings.Repeat("v", 400<<10)
+		slow := s.hostileClient()
 		responses := make(chan int, 30)
 		for range cap(responses) {
 			go func() {
-				status, _ := s.do(s.HTTP2, http.MethodPut, "/kv/large", slowBody(t, large))
+				status, _ := s.do(slow, http.MethodPut, "/kv/large", slowBody(t, large))
 				responses <- status
 			}()
-			bubble.Tick() // their ages decide which one is evicted
+			synctest.Wait()
 		}
 		testkit.Until(t, "the use of the budget", func() bool {
 			return s.metric("konsul_http_memory_bytes") > budget/2
 		})
 		for range 10 {
-			s.want(s.HTTP2, http.MethodPut, "/kv/small", "x")
+			s.want(slow, http.MethodPut, "/kv/small", "x")
 			if used := s.metric("konsul_http_memory_bytes"); used > budget+64<<10 {
 				t.Fatalf("%v bytes are in use", used)
 			}
 		}
 		s.want(s.HTTP2, http.MethodPut, "/kv/other", large)
 		if got := <-responses; got != 429 {
-			t.Errorf("the slowest request got status %d, want 429", got)
+			t.Errorf("a request beyond the share got status %d, want 429", got)
 		}
 	})
 }
 
-// A client that does not read some of its responses loses these, and not the others.
+// A client that does not read its responses delays no other address.
 func TestStreamsThatAreNotReadShareABudget(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const budget = 2 << 20
 		s := secure(t, apitest.Config{HTTP: api.Config{MaxMemory: budget}})
 		large := strings.Repeat("v", 500<<10)
 		s.want(s.HTTP2, http.MethodPut, "/kv/large", large)
-		// Its window of 4 MiB for each stream takes 8 of these values.
-		target := "/batch/get"
-		keys := `{"keys":["large"` + strings.Repeat(`,"large"`, 11) + `]}`
+		slow := s.hostileClient()
 		for range 10 {
-			resp, err := s.HTTP2.Post("https://"+s.Addr+target, "application/json", strings.NewReader(keys))
-			if err != nil {
-				t.Fatal(err)
-			}
-			t.Cleanup(func() { _ = resp.Body.Close() })
+			go func() {
+				resp, err := slow.Post("https://"+s.Addr+"/batch/get", "", strings.NewReader(`{"keys":["large"]}`))
+				if err == nil {
+					<-t.Context().Done()
+					_ = resp.Body.Close()
+				}
+			}()
+			synctest.Wait()
 		}
+		require.InDelta(t, budget*5/8, s.metric("konsul_http_memory_bytes"), budget*3/8)
+		begin := time.Now()
+		defer func() { require.Less(t, time.Since(begin), time.Second) }()
 		for range 3 {
 			if got := s.want(s.HTTP2, http.MethodGet, "/kv/large?raw", ""); got != large {
 				t.Errorf("%d bytes", len(got))
@@ -194,8 +210,8 @@ func TestStreamsThatAreNotReadShareABudget(t *testing.T) {
 	})
 }
 
-// Connections on which the node only waits for bodies are evicted like stalled ones.
-func TestConnectionsOfUnfinishedStreamsAreEvicted(t *testing.T) {
+// Connections on which the node only waits for bodies are displaced like silent ones.
+func TestConnectionsOfUnfinishedStreamsAreDisplaced(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := secure(t, apitest.Config{HTTP: api.Config{MaxConnections: 10}})
 		for range 10 {

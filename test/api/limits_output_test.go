@@ -25,10 +25,6 @@ func TestUnreadResponsesStayInTheBudget(t *testing.T) {
 	})
 }
 
-func TestARepeatedReadWaitsOnce(t *testing.T) {
-	frontendtest.RepeatedReadWaitsOnce(t, "/kv/k/0")
-}
-
 func TestResponsesEndWithTheirToken(t *testing.T) {
 	frontendtest.ResponsesEndWithTheirToken(t, []string{"/kv/k/0?raw", "/kv?values=true", "/services/s", "/export"})
 }

@@ -294,21 +294,9 @@ func TestASmallStateWaitsForNoMemory(t *testing.T) {
 		for i := range 80 {
 			setKeys(t, writer, strings.Repeat("x", 1000), manyKeys(fmt.Sprint("large/", i, "/"), 50)...)
 		}
-		var clients sync.WaitGroup
-		ctx, cancel := context.WithCancel(t.Context())
 		for range 16 {
-			request := s.Request(http.MethodGet, "/watch?state=true&prefix=large/", nil).WithContext(ctx)
-			clients.Go(func() {
-				resp, err := s.HTTP.Client().Do(request)
-				if err == nil {
-					<-ctx.Done()
-					resp.Body.Close()
-				}
-			})
+			hostile(t, s, rawGet("/watch?state=true&prefix=large/"))
 		}
-		defer clients.Wait()
-		defer cancel()
-		synctest.Wait()
 
 		begin := time.Now()
 		wantEvents(t, s.Watch(stateWatch), "reset a/1=x synced")

@@ -162,7 +162,6 @@ func (s *scripted) Next(ctx context.Context) ([]fsm.Event, uint64, error) {
 	return next(ctx)
 }
 func (s *scripted) Progress() uint64 { return 0 }
-func (s *scripted) OnStall(func())   {}
 func (s *scripted) Close()           {}
 
 func ends(err error) func(context.Context) ([]fsm.Event, uint64, error) {

@@ -86,7 +86,8 @@ func Unread(t *testing.T, c *http.Client, url, secret string) io.Reader {
 }
 
 // UnreadResponsesStayInTheBudget checks that clients that do not read take no more than the budget,
-// and that a GET of smallTarget passes them. When they read, all get their complete response. The
+// and that a GET of smallTarget from another address passes them.
+// When they read, all get their complete response. The
 // node has the large keys k/0 and k/1, and the large service s. It runs in a serial bubble.
 func UnreadResponsesStayInTheBudget(t *testing.T, smallTarget string, large []Request, frontends ...apitest.Frontend) {
 	t.Helper()
@@ -109,7 +110,9 @@ func UnreadResponsesStayInTheBudget(t *testing.T, smallTarget string, large []Re
 				t.Errorf("%s: the unread responses take %d KiB", c[1], used>>10)
 			}
 			small := httptest.NewRecorder()
-			s.ServeHTTP(small, httptest.NewRequest(http.MethodGet, smallTarget, nil))
+			other := httptest.NewRequest(http.MethodGet, smallTarget, nil)
+			other.RemoteAddr = "10.0.0.1:1"
+			s.ServeHTTP(small, other)
 			close(reads)
 			wg.Wait()
 			require.Equal(t, 200, small.Code, c[1])
@@ -119,31 +122,6 @@ func UnreadResponsesStayInTheBudget(t *testing.T, smallTarget string, large []Re
 				require.Greater(t, w.size, keys.MaxValueLen, c[1])
 			}
 		}
-	})
-}
-
-// RepeatedReadWaitsOnce checks that a blocking read that has to wait for memory after its time is
-// up does not block again. path reads the key k/0. It runs in a bubble.
-func RepeatedReadWaitsOnce(t *testing.T, path string, frontends ...apitest.Frontend) {
-	t.Helper()
-	bubble.Test(t, func(t *testing.T) {
-		l := apitest.NewLocal(t)
-		cfg := apitest.Config{
-			HTTP:      api.Config{MaxMemory: 600 << 10},
-			Service:   service.Config{ReadTimeout: time.Hour},
-			Frontends: frontends,
-		}
-		s := apitest.New(cfg, l, nil)
-		setLargeValues(l, 1)
-		reads := make(chan struct{})
-		time.AfterFunc(20*time.Second, func() { close(reads) })
-		go s.ServeHTTP(&stuckWriter{header: http.Header{}, reads: reads},
-			httptest.NewRequest(http.MethodGet, path, nil))
-		begin, w := time.Now(), httptest.NewRecorder()
-		s.ServeHTTP(w,
-			httptest.NewRequest(http.MethodGet, fmt.Sprintf("%s?wait=10s&index=%d", path, l.Published()), nil))
-		require.Equal(t, 200, w.Code, path)
-		require.InDelta(t, 20, time.Since(begin).Seconds(), 1, path)
 	})
 }
 

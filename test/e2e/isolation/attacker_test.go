@@ -5,6 +5,7 @@ package isolation
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -111,6 +112,10 @@ func sawTimes(want int, pattern string) func(*attacker) error {
 	}
 }
 
+func both(first, second func(*attacker) error) func(*attacker) error {
+	return func(a *attacker) error { return errors.Join(first(a), second(a)) }
+}
+
 // dnsSlotsAreTaken proves an attack with DNS queries that hang. A server refuses the queries beyond
 // its limit, whereas an agent queues them.
 func dnsSlotsAreTaken(a *attacker) error {
@@ -120,13 +125,21 @@ func dnsSlotsAreTaken(a *attacker) error {
 	return saw(dnsRefused)(a)
 }
 
-// writesAreLimited proves an attack with large writes. A server refuses the writes that its queue
-// cannot hold. An agent has memory for fewer bodies than that, and lets the others wait. It refuses
-// one only after a long wait, which never happens on a fast machine.
-func writesAreLimited(a *attacker) error {
+// bodiesAreLimited proves an attack with large bodies. Those beyond the attacker's share wait, and
+// are refused only after a long time.
+func bodiesAreLimited(a *attacker) error {
 	if a.target == a.cluster.agent {
 		agent := a.cluster.agent.As(a.cluster.admin.Token)
 		return a.requestsUseNearly(agentMemory, agent, "/v1/agent/metrics?format=prometheus")
+	}
+	return buffersAreFull(a)
+}
+
+// writesAreLimited proves an attack with large writes. A server refuses the writes that its queue
+// cannot hold. An agent has memory for fewer bodies than that.
+func writesAreLimited(a *attacker) error {
+	if a.target == a.cluster.agent {
+		return bodiesAreLimited(a)
 	}
 	return saw(`^429`)(a)
 }
@@ -137,10 +150,10 @@ func buffersAreFull(a *attacker) error {
 }
 
 // requestsUseNearly returns nil if the metrics of a process show that its requests use nearly all
-// of a budget.
+// that one client gets of a budget.
 func (a *attacker) requestsUseNearly(budget float64, api *harness.Client, metrics string) error {
 	used, err := api.MetricAt(testkit.Context(a.t), metrics, "konsul_http_memory_bytes")
-	if err == nil && used < budget*15/16 {
+	if err == nil && used < budget*3/4 {
 		return fmt.Errorf("requests use only %.0f of %.0f bytes", used, budget)
 	}
 	return err
@@ -233,5 +246,19 @@ func requestWith(token, method, target, body string) []byte {
 	return fmt.Appendf(request, "Content-Length: %d\r\n\r\n%s", len(body), body)
 }
 
-// tooMany returns a number of clients that exceeds the target's connections, and so its waits.
-func (a *attacker) tooMany() int { return a.target.connections * 5 / 4 }
+// tooMany returns a number of clients that exceeds the target's waits. From other addresses than
+// that of the services it also exceeds the connections, since such a flood may disturb its own
+// address.
+//
+// A flood from many addresses can displace a new connection once an eighth of the limit has
+// followed it. Fewer clients than that reconnect at a time, so that the result does not depend on
+// how the machine schedules the services.
+func (a *attacker) tooMany() int {
+	switch a.addresses {
+	case 0:
+		return a.target.connections * 3 / 4
+	case 1:
+		return a.target.connections * 5 / 4
+	}
+	return a.target.connections * 17 / 16
+}

@@ -140,12 +140,16 @@ func largeFilters(a *attacker) {
 	})
 }
 
-// unreadResponses asks for more on each connection than the buffers of the kernel hold.
+// unreadResponses asks for more on each connection than the buffers of the kernel hold. The list is
+// larger than the buffers between an agent and the server, too.
 func unreadResponses(a *attacker) {
-	require.NoError(a.t, call(testkit.Context(a.t), a.cluster.admin, "PUT", "/v1/kv/evil/large", largestValue, nil))
-	requests := bytes.Repeat(a.request("GET", "/v1/kv/evil/large?raw", ""), 32)
-	a.connect(a.target.HTTP, largeClients, func(_ int, conn net.Conn) {
-		_, _ = conn.Write(requests)
+	for i := range 32 {
+		key := fmt.Sprint("/v1/kv/evil/large/", i)
+		require.NoError(a.t, call(testkit.Context(a.t), a.cluster.admin, "PUT", key, largestValue, nil))
+	}
+	targets := []string{"/v1/kv/evil/large/0?raw", "/v1/kv/evil/large/?recurse"}
+	a.connect(a.target.HTTP, largeClients, func(client int, conn net.Conn) {
+		_, _ = conn.Write(bytes.Repeat(a.request("GET", targets[client%2], ""), 32))
 		harness.Hold(a.t.Context(), 5*time.Second)
 	})
 }

@@ -36,19 +36,19 @@ const (
 	serviceRules = `{"services":{"evil":"write"},"keys":{"evil/":"write"},"sessions":"write"}`
 	fleetRules   = `{"hosts":{"":"write"}}`
 
-	noWait   = `^429 .*too many (watches|connections)`
-	noMemory = `^429 .*(too many large requests|others needed the memory)`
+	noWait   = `^429 .*too many watches`
+	noMemory = `^429 .*too many large requests`
 )
 
 // Some floods only wait in a queue, and are never refused. Their proof is a number of responses.
 var neighbours = []neighbour{
 	{name: "no token", attacks: []attack{
-		{"waits from many addresses", fromAddresses(200, deniedQueries), saw(noWait)},
+		{"waits from many addresses", fromAddresses(200, deniedQueries), both(saw(noWait), saw(displaced))},
 		{"waits from the service's address", deniedQueries, saw(noWait)},
 		{"silent connections from many addresses", fromAddresses(200, silentConnections), saw(displaced)},
-		{"silent connections from the service's address", silentConnections, saw(displaced)},
-		{"unfinished large headers", unfinishedHeaders, saw(displaced + `|^400`)},
-		{"invented tokens", inventedTokens, sawTimes(1000, `^(401|403|429)`)},
+		{"silent connections from one address", fromAddresses(1, silentConnections), saw(displaced)},
+		{"unfinished large headers", fromAddresses(1, unfinishedHeaders), saw(displaced + `|^400`)},
+		{"invented tokens", fromAddresses(1, inventedTokens), sawTimes(1000, `^(401|403|429)`)},
 		{"DNS queries that hang", hangingDNSQueries, dnsSlotsAreTaken},
 		{"DNS connections", fromAddresses(20, silentDNSConnections), saw(displaced)},
 	}},
@@ -61,16 +61,16 @@ var neighbours = []neighbour{
 	},
 	{name: "a service's token", rules: serviceRules, attacks: []attack{
 		{"watches", watches, saw(noWait)},
-		{"lock waiters", lockWaiters, saw(noWait)},
+		{"lock waiters", fromAddresses(1, lockWaiters), saw(noWait)},
 		{"large filters", largeFilters, saw(noMemory)},
 		{"unread responses", unreadResponses, buffersAreFull},
-		{"slow bodies", slowBodies, saw(noMemory)},
+		{"slow bodies", slowBodies, bodiesAreLimited},
 		{"large writes", largeWrites, writesAreLimited},
 		{"instances", fillWithInstances, saw(`^409`)},
 	}},
 	{name: "a host's token", rules: fleetRules, attacks: []attack{
 		{"waits", deniedQueries, saw(noWait)},
-		{"changes of its node", changesOfNode, sawTimes(500, `^(200|429)`)},
+		{"changes of its node", fromAddresses(1, changesOfNode), sawTimes(500, `^(200|429)`)},
 		{"takeover of a running host", takeOverRunningHost, saw(`^409`)},
 		{"takeover of a failed host", takeOverFailedHost, saw(`^(200|403|409)`)},
 		{"hosts", fillWithHosts, saw(`^409 .*registry_full`)},
@@ -114,8 +114,7 @@ func (n neighbour) run(t *testing.T, target string) {
 	if n.rules != "" {
 		token = c.token(t, "evil", n.rules)
 	}
-	// The short form outlasts the second for which a client may stall. The long form outlasts
-	// the lease of a host.
+	// The short form outlasts the interval of a check, and the long form the lease of a host.
 	duration := testkit.Size(1200*time.Millisecond, 15*time.Second)
 
 	for _, attack := range n.attacks {

@@ -1,8 +1,0 @@
-//go:build !linux
-
-package fair
-
-import "net"
-
-// DeferAccept has an effect only on Linux.
-func DeferAccept(net.Listener) {}
