@@ -2,8 +2,8 @@
 // out.
 //
 // A [Quota] is for capacity that a client keeps as long as it wants: each tenant must leave a
-// reserve. A [Pool] is for short work, and serves the smallest tenant next. [Connections] closes the
-// connections of the largest tenant. See DESIGN.md.
+// reserve. A [Pool] is for short work, and serves the smallest tenant next. [Connections] closes
+// the connections of the largest tenant. See DESIGN.md.
 package fair
 
 import (

@@ -6,7 +6,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -33,7 +32,6 @@ type listener struct {
 
 // Accept returns the next connection, a *conn.
 func (l listener) Accept() (net.Conn, error) {
-	runtime.Gosched() // the previous connection shows its token before a flood can displace it
 	nc, err := l.Listener.Accept()
 	if err != nil {
 		return nil, err
@@ -118,7 +116,7 @@ func (c *conn) Read(p []byte) (int, error) {
 	case c.http2.Load(): // Secure bounds the number of these connections
 		// net/http would queue its responses to 10,000 frames of a client that does not read.
 		c.writing.Lock()
-		c.writing.Unlock() //nolint:staticcheck // waits for the write in progress
+		c.writing.Unlock() // waits for the write in progress
 		return c.source.Read(p)
 	case !c.is(http.StateNew) && !c.is(http.StateIdle):
 		return c.source.Read(p)

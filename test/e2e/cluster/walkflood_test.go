@@ -283,7 +283,7 @@ func (v *victim) flood(t testing.TB, a attack, conns []*hostile) {
 // floodConnections opens more connections than a node with 1 GiB has memory for.
 func (v *victim) floodConnections(t testing.TB) {
 	t.Helper()
-	const limit = 4096 // for Go's memory limit of 512 MiB; a sixteenth more may wait
+	const limit = 4096 // for Go's memory limit of 512 MiB
 	for range limit + limit/8 {
 		conn, err := net.Dial("tcp", v.HTTP)
 		if err != nil {
@@ -298,7 +298,7 @@ func (v *victim) floodConnections(t testing.TB) {
 	}
 	_, value, _ := strings.Cut(metrics.body, "\nkonsul_http_connections ")
 	var open int
-	if _, err := fmt.Sscan(value, &open); err != nil || open > limit+limit/16+4 {
+	if _, err := fmt.Sscan(value, &open); err != nil || open > limit {
 		t.Errorf("the node has %d connections (%v)", open, err)
 	}
 }

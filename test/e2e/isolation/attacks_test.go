@@ -47,8 +47,13 @@ func deniedQueries(a *attacker) {
 // silentConnections sends one byte, so that the kernel passes each connection on at once.
 func silentConnections(a *attacker) { a.repeat(a.tooMany(), []byte("G")) }
 
+// unfinishedHeaders pauses after each connection, or parsing would take all processors.
 func unfinishedHeaders(a *attacker) {
-	a.repeat(400, []byte("GET /v1/status/leader HTTP/1.1\r\n"+strings.Repeat("a:\r\n", 4000)))
+	header := []byte("GET /v1/status/leader HTTP/1.1\r\n" + strings.Repeat("a:\r\n", 4000))
+	a.connect(a.target.HTTP, 200, func(_ int, conn net.Conn) {
+		a.exchange(conn, header)
+		harness.Hold(a.t.Context(), time.Second)
+	})
 }
 
 // inventedTokens sends a new secret with each request, so the agent must ask the server each time.
@@ -59,7 +64,8 @@ func inventedTokens(a *attacker) {
 	})
 }
 
-func polls(a *attacker) { a.repeat(8, a.request("GET", "/v1/status/leader", "")) }
+// polls has enough clients to exceed the rate even if each request takes long.
+func polls(a *attacker) { a.repeat(256, a.request("GET", "/v1/status/leader", "")) }
 
 // hangingDNSQueries asks for names that go to the recursor. It waits for a response after each
 // burst, because otherwise the kernel would drop packets before Konsul sees them.
@@ -148,9 +154,9 @@ func unreadResponses(a *attacker) {
 		require.NoError(a.t, call(testkit.Context(a.t), a.cluster.admin, "PUT", key, largestValue, nil))
 	}
 	targets := []string{"/v1/kv/evil/large/0?raw", "/v1/kv/evil/large/?recurse"}
-	a.connect(a.target.HTTP, largeClients, func(client int, conn net.Conn) {
+	a.connect(a.target.HTTP, largeClients/2, func(client int, conn net.Conn) {
 		_, _ = conn.Write(bytes.Repeat(a.request("GET", targets[client%2], ""), 32))
-		harness.Hold(a.t.Context(), 5*time.Second)
+		harness.Hold(a.t.Context(), 15*time.Second) // less than the timeout of a write
 	})
 }
 

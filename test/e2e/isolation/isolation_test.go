@@ -93,10 +93,7 @@ func TestAServiceBesideHostileNeighbours(t *testing.T) {
 		t.Run(n.name, func(t *testing.T) {
 			harness.Parallel(t)
 			for _, target := range []string{"server", "agent"} {
-				t.Run(target, func(t *testing.T) {
-					harness.Parallel(t)
-					n.run(t, target)
-				})
+				t.Run(target, func(t *testing.T) { n.run(t, target) })
 			}
 		})
 	}
