@@ -19,18 +19,6 @@ const (
 	maxWrite = 32 << 10
 )
 
-// Write is syscall.Write for a socket that does not block.
-func Write(fd int, p []byte) (int, error) {
-	if len(p) > maxWrite {
-		return syscall.Write(fd, p)
-	}
-	n, errno := call(syscall.SYS_WRITE, uintptr(fd), p)
-	if errno != 0 {
-		return 0, errno
-	}
-	return n, nil
-}
-
 // call reads or writes once. After an error the count is 0.
 func call(trap, fd uintptr, p []byte) (int, syscall.Errno) {
 	for {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/internal/fair"
+	"github.com/neogan74/konsul/internal/socket"
 )
 
 const (
@@ -36,6 +37,7 @@ func (l listener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
+	nc = socket.Wrap(nc)
 	c := &conn{Conn: nc, pools: l.pools, source: nc}
 	tenant := fair.Client("", nc.RemoteAddr().String())
 	c.tenant.Store(&tenant)
@@ -184,7 +186,7 @@ func ResetOnClose(ctx context.Context, reset bool) {
 	if reset {
 		linger = 0
 	}
-	if tcp, ok := c.Conn.(*net.TCPConn); ok {
+	if tcp, ok := c.Conn.(interface{ SetLinger(int) error }); ok {
 		_ = tcp.SetLinger(linger) // it fails only if the connection is closed
 	}
 }
