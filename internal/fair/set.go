@@ -136,18 +136,6 @@ func (s *Set[T]) Oldest(t Tenant) T { return s.members[t].oldest.item }
 // Newest returns the item that a tenant has added last. The tenant must have an item.
 func (s *Set[T]) Newest(t Tenant) T { return s.members[t].newest.item }
 
-// Displace adds an item of size 1, for a resource that never refuses a newcomer. If the set then
-// has more than limit items, it removes and returns the oldest item of the largest tenant.
-func (s *Set[T]) Displace(item T, t Tenant, limit int) (displaced T, ok bool) {
-	s.Add(item, t, 1)
-	if s.Len() <= limit {
-		return displaced, false
-	}
-	displaced = s.Oldest(s.Largest())
-	s.Remove(displaced)
-	return displaced, true
-}
-
 // open returns the account of a member. A new account is out of order until it grows.
 func (s *Set[T]) open(t Tenant) *account[T] {
 	if s.items == nil {

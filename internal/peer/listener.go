@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -57,9 +58,10 @@ type Listener struct {
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
 
-	mu         sync.Mutex
-	conns      map[net.Conn]struct{}
-	handshakes fair.Set[net.Conn] // those in progress
+	handshakes *fair.Connections // those in progress
+
+	mu    sync.Mutex
+	conns map[net.Conn]struct{}
 	// asked has the pending probes of SameNodeAt; true = this listener received the probe itself.
 	asked map[string]bool
 }
@@ -75,19 +77,17 @@ func Listen(opts Options, server *Server) (*Listener, error) {
 	if err != nil {
 		return nil, fmt.Errorf("listening for other nodes on %s: %w", opts.BindAddr, err)
 	}
-	if opts.AdvertiseAddr == "" {
-		opts.AdvertiseAddr = ln.Addr().String()
-	}
+	opts.AdvertiseAddr = cmp.Or(opts.AdvertiseAddr, ln.Addr().String())
 	l := &Listener{
 		opts: opts, ln: ln, server: server,
-		raft:  make(chan raftStream),
-		log:   opts.Logger,
-		conns: make(map[net.Conn]struct{}),
-		asked: make(map[string]bool),
+		raft:       make(chan raftStream),
+		log:        opts.Logger,
+		conns:      make(map[net.Conn]struct{}),
+		asked:      make(map[string]bool),
+		handshakes: fair.NewConnections(maxHandshakes),
 	}
 	l.ctx, l.cancel = context.WithCancel(context.Background())
-	l.wg.Add(1)
-	go l.accept()
+	l.wg.Go(l.accept)
 	return l, nil
 }
 
@@ -121,11 +121,6 @@ func (l *Listener) Accept() (conn net.Conn, node string, err error) {
 func (l *Listener) Close() error {
 	l.cancel()
 	err := l.ln.Close()
-	l.mu.Lock()
-	for conn := range l.handshakes.All() {
-		_ = conn.Close()
-	}
-	l.mu.Unlock()
 	l.DropConnections()
 	l.wg.Wait()
 	if err != nil && !errors.Is(err, net.ErrClosed) {
@@ -145,7 +140,6 @@ func (l *Listener) DropConnections() {
 }
 
 func (l *Listener) accept() {
-	defer l.wg.Done()
 	for {
 		conn, err := l.ln.Accept()
 		if err != nil {
@@ -159,8 +153,7 @@ func (l *Listener) accept() {
 			continue
 		}
 		l.wg.Add(1)
-		l.beginHandshake(conn)
-		go l.serveConn(conn, false)
+		l.start(conn, false)
 	}
 }
 
@@ -177,40 +170,24 @@ func (l *Listener) Take(conn net.Conn) {
 		_ = conn.Close()
 		return
 	}
-	l.beginHandshake(conn)
-	go l.serveConn(conn, true)
+	l.start(conn, true)
 }
 
-// beginHandshake registers a connection whose handshake starts, and closes another one if there are
-// too many.
-func (l *Listener) beginHandshake(conn net.Conn) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.ctx.Err() != nil {
-		_ = conn.Close()
-	}
-	displaced, ok := l.handshakes.Displace(conn, fair.Client("", conn.RemoteAddr().String()), maxHandshakes)
-	if ok {
-		_ = displaced.Close()
-	}
-}
-
-// endHandshake unregisters a connection. It returns false if beginHandshake has closed that
-// connection to make room for another one.
-func (l *Listener) endHandshake(conn net.Conn) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.handshakes.Remove(conn)
+// start serves a connection in the background. If too many handshakes are in progress, it first
+// closes the connection of another one.
+func (l *Listener) start(conn net.Conn, taken bool) {
+	l.handshakes.Add(conn, fair.Client("", conn.RemoteAddr().String()), 1)
+	go l.serveConn(conn, taken)
 }
 
 // serveConn runs the handshake and then serves the connection or passes it to Accept. taken means
 // that the connection is from another port.
 func (l *Listener) serveConn(raw net.Conn, taken bool) {
 	defer l.wg.Done()
+	stop := context.AfterFunc(l.ctx, func() { _ = raw.Close() })
 	conn, h, err := l.handshake(raw, taken)
-	if !l.endHandshake(raw) && err == nil {
-		err = net.ErrClosed
-	}
+	stop()
+	l.handshakes.Remove(raw)
 	if err != nil {
 		_ = raw.Close()
 		if l.ctx.Err() == nil {

@@ -89,12 +89,10 @@ func (s *Server) serve(ctx context.Context, conn net.Conn, h hello) {
 		inFlight: make(map[uint64]context.CancelFunc),
 	}
 	var wg sync.WaitGroup
-	wg.Add(1)
-	go func() {
-		defer wg.Done()
+	wg.Go(func() {
 		_ = ss.w.run() // the reader sees the error, too
 		_ = conn.Close()
-	}()
+	})
 	_ = ss.read(ctx, conn)
 	cancel()
 	ss.w.close()
@@ -225,8 +223,7 @@ func failure(id uint64, e *Error) item {
 }
 
 func asError(err error) *Error {
-	var e *Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*Error](err); ok {
 		return e
 	}
 	return &Error{Code: CodeInternal, Text: err.Error()}
