@@ -97,7 +97,7 @@ func (c *call) render(status int, name string, d data) error {
 	return c.EndAs(status, api.HTML)
 }
 
-// pageBuffer is the size in bytes from which a page is streamed. The memory budget charges as much
+// pageBuffer is the size in bytes from which a page is streamed. The memory quota counts as much
 // again for the data of the page.
 const pageBuffer = 1 << 20
 

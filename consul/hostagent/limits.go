@@ -75,9 +75,9 @@ func fits(before, after *fair.Set[ref], limit int64) bool {
 	return true
 }
 
-// reserveFor returns by how much a tenant may exceed the limit of the host. A registration cannot
-// be revoked, so smaller tenants get a reserve instead of the largest one's records. The smaller
-// services of the largest token get only half of it, because that token may invent services.
+// reserveFor returns by how much a tenant may exceed the limit of the host. The excess is a
+// reserve for smaller tenants. The smaller services of the largest token get only half of it,
+// because that token may invent services.
 func reserveFor(held *fair.Set[ref], tenant fair.Tenant, limit int64) int64 {
 	switch larger, ok := held.Victim(tenant, 0); {
 	case !ok:

@@ -124,7 +124,8 @@ func (c *Claim) Shrink(size int64) {
 	q.serve(t)
 	misses := 0
 	for other := range q.waiting {
-		if !q.serve(other) {
+		served := q.serve(other)
+		if !served {
 			misses++
 		}
 		if misses == maxMisses {
@@ -150,7 +151,7 @@ func (q *Quota) serve(t Tenant) (served bool) {
 	return served
 }
 
-// add applies the rule; DESIGN.md explains its three parts. The caller holds mu.
+// add applies the rule; DESIGN.md explains it. The caller holds mu.
 func (q *Quota) add(c *Claim, t Tenant, size int64) bool {
 	member, group := q.held.Held(t)
 	forOtherGroups := (group - member + 15) / 16

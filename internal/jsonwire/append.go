@@ -22,21 +22,19 @@ func Append(dst []byte, v any) []byte {
 	return out.Bytes()
 }
 
-// Close ends an object that has a member with the fields of the struct v.
-func Close(dst []byte, v any) []byte { return append(AppendMembers(dst, v), '}') }
-
 // Open appends the struct v without its closing brace, so that more members can follow.
 func Open(dst []byte, v any) []byte {
 	dst = Append(dst, v)
 	return dst[:len(dst)-len("}")]
 }
 
-// AppendMembers continues an object that has a member with the fields of the struct v.
-func AppendMembers(dst []byte, v any) []byte {
+// Close appends the fields of the struct v to an open object, and ends that object. The object must
+// have a member already.
+func Close(dst []byte, v any) []byte {
 	start := len(dst)
-	dst = Open(dst, v)
-	if len(dst) == start+len("{") { // all fields are omitted
-		return dst[:start]
+	dst = Append(dst, v)
+	if len(dst) == start+len("{}") { // all fields are omitted
+		return append(dst[:start], '}')
 	}
 	dst[start] = ','
 	return dst

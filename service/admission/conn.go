@@ -103,8 +103,9 @@ func (c *conn) endHeader() {
 	}
 }
 
-// SetReadDeadline notices that a further request has begun, because net/http then replaces the
-// timeout of an idle connection. Read may have returned the start of that request long before.
+// SetReadDeadline detects the start of the next request on an idle connection: net/http then
+// replaces the idle timeout with HeaderTimeout. Up to readAhead bytes of that request may have
+// arrived with the previous one, so they count for its header.
 func (c *conn) SetReadDeadline(t time.Time) error {
 	if c.is(http.StateIdle) && time.Until(t) <= HeaderTimeout {
 		c.header.Add(readAhead)

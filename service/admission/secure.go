@@ -33,7 +33,8 @@ func Secure(cfg *tls.Config) *tls.Config {
 		}
 		c.secure.Store(true)
 		c.header.Store(c.header.Load() / 8) // a hello takes much less memory than a header
-		if !slices.Contains(hello.SupportedProtos, "h2") || c.beginHTTP2() {
+		allowed := !slices.Contains(hello.SupportedProtos, "h2") || c.beginHTTP2()
+		if allowed {
 			return chosen, nil
 		}
 		chosen = cmp.Or(chosen, cfg).Clone()

@@ -105,7 +105,8 @@ func (v *keyView) KV(key []byte) (*record.KV, error) {
 	rec, err := v.View.KV(key)
 	size := len(rec.GetValue())
 	memory := 3 * size // with its encoding and the buffer that sends it
-	if size <= admission.SmallSize || v.ticket.TryPlan(memory) {
+	fits := size <= admission.SmallSize || v.ticket.TryPlan(memory)
+	if fits {
 		return rec, err
 	}
 	if err := v.ticket.Take(admission.Planned, memory); err != nil {

@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// maxWaitingValue bounds the value of an acquisition that waits. Larger values would keep the
-	// memory budget of all requests for minutes.
+	// maxWaitingValue bounds the value of an acquisition that waits. Larger values would hold the
+	// client's share of the memory for minutes.
 	maxWaitingValue = 4 << 10
 	// minTurnWait lets even the shortest wait reach the leader's queue.
 	minTurnWait = 250 * time.Millisecond
