@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"strings"
 	"sync"
 )
@@ -16,9 +17,7 @@ type instanceKey struct{ name, id string }
 // keyOf returns the key of an instance. Without an id, that is the service's name, as on the
 // server.
 func keyOf(name, id string) instanceKey {
-	if id == "" {
-		id = name
-	}
+	id = cmp.Or(id, name)
 	return instanceKey{strings.ToLower(name), id}
 }
 

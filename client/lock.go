@@ -92,9 +92,7 @@ func (c *Client) Lock(ctx context.Context, key string, o LockOptions) (*Lock, er
 	if err := checkKey(key); err != nil {
 		return nil, err
 	}
-	if o.TTL == 0 {
-		o.TTL = DefaultLockTTL
-	}
+	o.TTL = cmp.Or(o.TTL, DefaultLockTTL)
 	if o.OnTrouble == nil {
 		o.OnTrouble = func(error) {}
 	}

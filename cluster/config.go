@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"crypto/tls"
 	"net"
 	"net/http"
@@ -60,12 +61,8 @@ func (c Config) withDefaults(store identity) Config {
 	if c.Logger == nil {
 		c.Logger = hclog.NewNullLogger()
 	}
-	if c.NodeID == "" {
-		c.NodeID = store.NodeID()
-	}
-	if c.NewestFormat == 0 {
-		c.NewestFormat = logformat.Newest
-	}
+	c.NodeID = cmp.Or(c.NodeID, store.NodeID())
+	c.NewestFormat = cmp.Or(c.NewestFormat, logformat.Newest)
 	if c.Network == nil {
 		c.Network = systemNetwork{net.DefaultResolver, new(net.Dialer)}
 	}

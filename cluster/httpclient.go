@@ -100,8 +100,7 @@ func (h *httpClient) do(req *http.Request, ip string) (*http.Response, error) {
 	resp, err := c.Do(req)
 	// Drop the parsed certificates from the error. They can take megabytes, and the callers keep an
 	// error for each address.
-	var untrusted *tls.CertificateVerificationError
-	if errors.As(err, &untrusted) {
+	if untrusted, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
 		*untrusted = tls.CertificateVerificationError{Err: errors.New(untrusted.Err.Error())}
 	}
 	return resp, err

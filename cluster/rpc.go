@@ -165,8 +165,7 @@ func handler[Req, Resp any](fn func(context.Context, Req) (Resp, error)) peer.Ha
 }
 
 func toWire(err error) *wireError {
-	var invalid *InvalidError
-	if errors.As(err, &invalid) {
+	if invalid, ok := errors.AsType[*InvalidError](err); ok {
 		return &wireError{Code: Code(err), Field: invalid.Field, Text: invalid.Why}
 	}
 	return &wireError{Code: Code(err), Text: err.Error()}

@@ -34,10 +34,7 @@ func (c *candidacy) mayCampaign(asked bool) bool {
 	if !c.isUp() { // see refuseCopy
 		return false
 	}
-	if c.duplicateID.Load() || c.Removed() || c.Diverged() != nil || c.disk.BelowReserve() {
-		return false
-	}
-	if c.appendFailed() {
+	if c.duplicateID.Load() || c.Removed() || c.Diverged() != nil || c.disk.BelowReserve() || c.appendFailed() {
 		return false
 	}
 	// A leader that has stepped down often has the longest log, and would be elected again.

@@ -91,10 +91,7 @@ func (h *historyCopy) HistoryReady() error {
 
 // handleHistory serves fillHistory of another member, unless this node's data may be wrong.
 func (h *historyCopy) handleHistory(ctx context.Context, from string, request []byte) ([]byte, error) {
-	if !h.isUp() {
-		return nil, status.Encode(ErrNotReady)
-	}
-	if !h.isMember(from) || cmp.Or(h.usable(), h.reader.Readable(), h.comparison.Mismatch()) != nil {
+	if !h.isUp() || !h.isMember(from) || cmp.Or(h.usable(), h.reader.Readable(), h.comparison.Mismatch()) != nil {
 		return nil, status.Encode(ErrNotReady)
 	}
 	return h.db.History().Serve(ctx, request)

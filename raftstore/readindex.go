@@ -104,8 +104,7 @@ func (r *reader) fetchIndex() (uint64, error) {
 
 // remoteRead converts an error from the leader. A read may always be repeated.
 func (r *reader) remoteRead(addr string, err error) error {
-	var remote *peer.Error
-	if errors.As(err, &remote) {
+	if remote, ok := errors.AsType[*peer.Error](err); ok {
 		err = status.Decode(remote)
 		if errors.Is(err, ErrNotMember) {
 			r.removal.refused()

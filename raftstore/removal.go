@@ -150,8 +150,7 @@ func (r *removal) ask(ctx context.Context, id, addr string) {
 	if err == nil && json.Unmarshal(body, &resp) == nil {
 		r.noteNamed(resp)
 	}
-	var remote *peer.Error
-	if errors.As(err, &remote) && errors.Is(status.Decode(remote), ErrNotMember) {
+	if remote, ok := errors.AsType[*peer.Error](err); ok && errors.Is(status.Decode(remote), ErrNotMember) {
 		r.refused()
 	}
 }

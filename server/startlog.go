@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"path/filepath"
 	"slices"
 )
@@ -33,10 +34,7 @@ func (s *Server) logIdentity() {
 	s.log.Info("addresses", "api", s.scheme()+s.Addr(), "api_advertised", s.advertisedAPI(),
 		"raft", s.cfg.Raft.BindAddr, "raft_advertised", s.store.Addr(), "raft_tls", s.cfg.PeerSecured(),
 		"tokens", s.cfg.ACL.Enabled)
-	clusterID := s.store.ClusterID()
-	if clusterID == "" {
-		clusterID = "none yet"
-	}
+	clusterID := cmp.Or(s.store.ClusterID(), "none yet")
 	s.log.Info("node", "id", s.store.NodeID(), "cluster_id", clusterID, "bootstrap_expect", s.cfg.Raft.BootstrapExpect,
 		"join", slices.Concat([]string{}, s.cfg.Raft.Join))
 	s.log.Info("storage", "data_dir", s.dataDir(), "durability", s.durability(),

@@ -2,6 +2,7 @@ package apicall
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -157,10 +158,7 @@ type Error struct {
 
 // Error returns the message, without the request, which callers know.
 func (e *Error) Error() string {
-	text := e.Message
-	if text == "" {
-		text = strings.ReplaceAll(e.Code, "_", " ")
-	}
+	text := cmp.Or(e.Message, strings.ReplaceAll(e.Code, "_", " "))
 	if e.Status != 0 {
 		text += fmt.Sprintf(" (%s, HTTP %d)", e.Code, e.Status)
 	}

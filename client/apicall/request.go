@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"net/http/httptrace"
@@ -303,9 +304,7 @@ func (c *Caller) build(ctx context.Context, address *endpoint, req *Request) (*h
 		Method: req.Method, URL: u, Host: address.Host, Header: http.Header{},
 		Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1,
 	}).WithContext(ctx)
-	for name, values := range req.Header {
-		httpReq.Header[name] = values
-	}
+	maps.Copy(httpReq.Header, req.Header)
 	if req.Body != nil {
 		httpReq.GetBody = func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(req.Body)), nil }
 		httpReq.Body, _ = httpReq.GetBody()
@@ -400,8 +399,7 @@ func (c *Caller) readBody(r io.Reader) ([]byte, error) {
 // the attempt.
 func transportError(ctx context.Context, address *endpoint, req *Request, maybeSent bool, err error) *Error {
 	// *url.Error repeats the method and the URL, which callers know.
-	var outer *url.Error
-	if errors.As(err, &outer) {
+	if outer, ok := errors.AsType[*url.Error](err); ok {
 		err = outer.Err
 	}
 	problem := tlsProblem(err)

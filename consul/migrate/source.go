@@ -115,10 +115,7 @@ func (s *Source) put(ctx context.Context, path string, doc any) error {
 }
 
 func (s *Source) do(ctx context.Context, method, path, query string, doc []byte, read func(io.Reader) error) error {
-	retryTimeout := s.RetryTimeout
-	if retryTimeout == 0 {
-		retryTimeout = DefaultRetryTimeout
-	}
+	retryTimeout := cmp.Or(s.RetryTimeout, DefaultRetryTimeout)
 	var failing time.Time
 	for {
 		err := s.once(ctx, method, path, query, doc, read)

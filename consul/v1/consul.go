@@ -6,6 +6,7 @@
 package v1
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"runtime"
@@ -73,12 +74,8 @@ func (f *frontend) describe() api.Frontend {
 }
 
 func newFrontend(n node, reader *registry.Reader, agent *catalog.Agent, cfg Config) *frontend {
-	if cfg.Datacenter == "" {
-		cfg.Datacenter = "dc1"
-	}
-	if cfg.MinSessionTTL == 0 {
-		cfg.MinSessionTTL = 10 * time.Second
-	}
+	cfg.Datacenter = cmp.Or(cfg.Datacenter, "dc1")
+	cfg.MinSessionTTL = cmp.Or(cfg.MinSessionTTL, 10*time.Second)
 	if cfg.Gatherer == nil {
 		cfg.Gatherer = prometheus.Gatherers{}
 	}

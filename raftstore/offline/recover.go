@@ -96,8 +96,7 @@ func Recover(
 	}
 	failpoint.Hit("recover.after-begin")
 	err = r.applyLog(ctx, plan.Index)
-	var failed *entryError
-	if errors.As(err, &failed) {
+	if failed, ok := errors.AsType[*entryError](err); ok {
 		return plan, fmt.Errorf("%w: %w: if no other version can, run "+
 			"`konsul cluster recover --skip %d --data-dir %s`, and repeat this command",
 			raftstore.ErrDamaged, failed, failed.index, filepath.Clean(r.dir))

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/service/request"
 )
 
@@ -19,10 +20,7 @@ func (r *Registry) AwaitOwnNode(ctx context.Context) {
 	limited, cancel := context.WithDeadline(ctx, r.registeredBy)
 	defer cancel()
 	for limited.Err() == nil && !r.hasOwnNode(ctx) {
-		select {
-		case <-time.After(registrationPoll):
-		case <-limited.Done():
-		}
+		_ = sleep.For(limited, registrationPoll) // the loop checks the context
 	}
 	if ctx.Err() == nil {
 		r.settled.Store(true)

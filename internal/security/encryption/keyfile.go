@@ -74,8 +74,7 @@ func ReadKeyFile(path string) (*Keys, error) {
 func readKeyFile(path string) (*Keys, error) {
 	f, err := os.Open(path)
 	if err != nil {
-		var pathErr *os.PathError
-		if errors.As(err, &pathErr) {
+		if pathErr, ok := errors.AsType[*os.PathError](err); ok {
 			err = pathErr.Err
 		}
 		return nil, err

@@ -31,8 +31,7 @@ func isLocalFailure(err error) bool {
 			return true
 		}
 	}
-	var dns *net.DNSError
-	if errors.As(err, &dns) {
+	if dns, ok := errors.AsType[*net.DNSError](err); ok {
 		return !dns.IsNotFound // no name server responds
 	}
 	var roots x509.SystemRootsError

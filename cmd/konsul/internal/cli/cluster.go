@@ -477,9 +477,7 @@ func clusterTransfer(f *kvFlags) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				if leader == "" {
-					leader = to
-				}
+				leader = cmp.Or(leader, to)
 				text := "the leadership has moved"
 				if leader != "" {
 					text = leader + " leads now"

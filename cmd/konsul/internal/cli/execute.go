@@ -31,8 +31,7 @@ func Execute(ctx context.Context, root *cobra.Command, args []string) int {
 	if err == nil {
 		return 0
 	}
-	var exit *ExitError
-	if errors.As(err, &exit) && exit.Err == nil {
+	if exit, ok := errors.AsType[*ExitError](err); ok && exit.Err == nil {
 		return exit.Code
 	}
 	err = unknownCommand(root, args, err)

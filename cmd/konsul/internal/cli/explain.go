@@ -21,8 +21,7 @@ func explain(what string, err error) error {
 	if err == nil {
 		return nil
 	}
-	var exit *ExitError
-	if errors.As(err, &exit) {
+	if _, ok := errors.AsType[*ExitError](err); ok {
 		return err
 	}
 	code := exitFailed

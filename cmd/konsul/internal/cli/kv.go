@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -115,10 +116,7 @@ func printEntry(out io.Writer, e client.Entry) error {
 		rows = append(rows, []string{"expires in", e.ExpiresIn.String()})
 	}
 	if e.LockIndex > 0 {
-		holder := e.Session
-		if holder == "" {
-			holder = "nobody"
-		}
+		holder := cmp.Or(e.Session, "nobody")
 		rows = append(rows, []string{"lock index", number(e.LockIndex)}, []string{"held by session", holder})
 	}
 	if !e.Time.IsZero() {

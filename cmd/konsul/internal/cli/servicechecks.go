@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"slices"
@@ -54,10 +55,7 @@ func printChecks(out io.Writer, checks []client.Check) error {
 	}
 	text := []byte("\n")
 	for _, check := range checks {
-		owner := check.Instance
-		if owner == "" {
-			owner = "node " + check.Node
-		}
+		owner := cmp.Or(check.Instance, "node "+check.Node)
 		line := fmt.Sprintf("%s: check %s is %s: %s",
 			owner, check.ID, check.Status, outputOf(check))
 		text = fmt.Appendln(text, escapeControls(line))
