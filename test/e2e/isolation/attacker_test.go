@@ -251,14 +251,14 @@ func requestWith(token, method, target, body string) []byte {
 // address.
 //
 // A flood from many addresses can displace a new connection once an eighth of the limit has
-// followed it. Fewer clients than that reconnect at a time, so that the result does not depend on
-// how the machine schedules the services.
+// followed it. With the small limit of the short form that takes only 50 ms, which a busy machine
+// can need for a request. So there, fewer clients than that eighth reconnect at a time.
 func (a *attacker) tooMany() int {
-	switch a.addresses {
-	case 0:
+	switch {
+	case a.addresses == 0:
 		return a.target.connections * 3 / 4
-	case 1:
-		return a.target.connections * 5 / 4
+	case a.addresses > 1 && testing.Short():
+		return a.target.connections * 17 / 16
 	}
-	return a.target.connections * 17 / 16
+	return a.target.connections * 5 / 4
 }

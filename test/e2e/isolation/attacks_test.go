@@ -154,7 +154,7 @@ func unreadResponses(a *attacker) {
 		require.NoError(a.t, call(testkit.Context(a.t), a.cluster.admin, "PUT", key, largestValue, nil))
 	}
 	targets := []string{"/v1/kv/evil/large/0?raw", "/v1/kv/evil/large/?recurse"}
-	a.connect(a.target.HTTP, largeClients/2, func(client int, conn net.Conn) {
+	a.connect(a.target.HTTP, largeClients, func(client int, conn net.Conn) {
 		_, _ = conn.Write(bytes.Repeat(a.request("GET", targets[client%2], ""), 32))
 		harness.Hold(a.t.Context(), 15*time.Second) // less than the timeout of a write
 	})

@@ -24,9 +24,8 @@ import (
 )
 
 // inTime bounds each activity, such as noticing a failure. That takes one interval of the check on
-// an idle machine, and a minute if the check waits for those of the neighbour. A request that
-// waits for the neighbour's memory fails by itself after 10 s.
-const inTime = 30 * time.Second
+// an idle machine, and a minute if the check waits for those of the neighbour.
+const inTime = 10 * time.Second
 
 // service is a well-behaved service. It never repeats a request.
 //
