@@ -18,8 +18,9 @@ func TestTenantsTakeTurnsToReadTheLog(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		e := openTest(t, Options{})
 		put(t, e, 1, "kv:a", "v")
-		all := &fair.Reservation{Size: maxLogScans}
-		require.NoError(t, e.logScans.Take(t.Context(), all))
+		last := &fair.Reservation{}
+		require.NoError(t, e.logScans.Take(t.Context(), &fair.Reservation{Size: maxLogScans - 1}))
+		require.NoError(t, e.logScans.Take(t.Context(), last))
 		var readers sync.WaitGroup
 		var order []string
 		for _, group := range []string{"flooder", "flooder", "flooder", "other"} {
@@ -37,7 +38,7 @@ func TestTenantsTakeTurnsToReadTheLog(t *testing.T) {
 		}
 		_, _, err := changesPage(t.Context(), e, allKeys, 0, 1, 1)
 		require.NoError(t, err, "a watch needs no slot")
-		e.logScans.Shrink(all, maxLogScans-1)
+		e.logScans.Release(last)
 		readers.Wait()
 		require.Contains(t, order[:2], "other")
 	})
