@@ -49,6 +49,7 @@ services:
     network_mode: none
     healthcheck: {disable: true}
     volumes: ["secret:/secret"]
+    tmpfs: [/data, /backups] # otherwise each new container leaves two unused volumes behind
 
   konsul1:
     <<: *node
