@@ -42,6 +42,9 @@ func (h kvHandlers) list(r *api.Request) error {
 	if err := cmp.Or(err, r.Query.Done()); err != nil {
 		return err
 	}
+	if o.Values {
+		o.Copies = 1
+	}
 	protobuf := r.Negotiate()
 	switch {
 	case protobuf:

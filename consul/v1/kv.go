@@ -83,14 +83,15 @@ func (c serverCall) openPrefix(o kv.ListOptions) (service.View, error) {
 // kvRecurse responds with all entries under a prefix.
 func (c serverCall) kvRecurse() error {
 	prefix := c.Key
-	v, err := c.openPrefix(kv.ListOptions{Prefix: prefix, Values: true})
+	o := kv.ListOptions{Prefix: prefix, Values: true, Copies: 3} // the record, element and c.Out
+	v, err := c.openPrefix(o)
 	if err != nil {
 		return err
 	}
 	defer v.Close()
 	l := c.list()
 	var element []byte
-	err = c.eachEntry(v, prefix, func(key []byte, rec *record.KV) error {
+	_, err = kv.Walk(c.Caller(), v, o, func(key []byte, rec *record.KV) error {
 		element = c.appendEntry(element[:0], key, rec, rec.Value)
 		return l.add(element)
 	})

@@ -26,6 +26,8 @@ const (
 	maxFolded = 64
 	// batchSize is the memory in bytes from which a scan ends and its keys are visited.
 	batchSize = 64 << 10
+	// maxBatch is about the size of a batch that ends with the largest value.
+	maxBatch = batchSize + keys.MaxValueLen
 	// entrySize estimates the memory of a key in a batch without its name and value, in bytes.
 	entrySize = 64
 )
@@ -49,6 +51,9 @@ type ListOptions struct {
 	Limit int
 	// Values also reads the records.
 	Values bool
+	// Copies, if not 0, is how many copies of the values a streamed response keeps at a time. The
+	// list waits for that memory before its first key, because a later lack would abort it.
+	Copies int
 }
 
 // level returns the level that the list needs.
@@ -121,7 +126,15 @@ func (k *KV) openList(
 func Walk(c *request.Caller, v request.View, o ListOptions, visit ListFunc) (next []byte, err error) {
 	l := lister{ListOptions: o, visit: visit, ticket: c.Ticket()}
 	l.search = search{part: appendLower(nil, o.Contains), inValues: o.InValues && o.Values}
-	if err := l.walk(v); err != nil || !l.more {
+	err = l.walk(v)
+	if l.lacks > 0 { // it has visited no key, and keeps no value while it waits
+		wait := func() error { return l.ticket.Take(admission.Planned, l.lacks) }
+		if err := l.ticket.WithoutWorker(wait); err != nil {
+			return nil, err
+		}
+		return Walk(c, v, o, visit)
+	}
+	if err != nil || !l.more {
 		return nil, err
 	}
 	return l.last, nil
@@ -135,6 +148,7 @@ type lister struct {
 	search search
 
 	batch *listBatch
+	lacks int // the memory in bytes without which the list cannot begin; 0 = none
 
 	count, size int
 	last        []byte // the name that was taken last, or that a search has passed
@@ -177,11 +191,29 @@ func (l *lister) walk(v request.View) (err error) {
 	defer l.batch.release()
 	for start := l.first(); start != nil && err == nil; {
 		start, err = l.scan(v, start)
+		memory := l.memory(start != nil)
+		if err == nil && memory > 0 && !l.ticket.TryPlan(memory) {
+			l.lacks = memory
+			return nil
+		}
 		if err == nil && l.visit != nil {
 			err = l.visitBatch()
 		}
 	}
 	return err
+}
+
+// memory returns the bytes that the rest of the response needs. A batch that is not the last
+// reserves them for the largest value, so only the first one can lack them.
+func (l *lister) memory(further bool) int {
+	size := min(l.batch.size(), maxBatch)
+	if further {
+		size = maxBatch
+	}
+	if l.Copies == 0 || size <= admission.SmallSize {
+		return 0
+	}
+	return l.Copies*size + min(4*size, 2*batchSize) // with the buffer of the response
 }
 
 func (l *lister) visitBatch() error {

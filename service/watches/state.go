@@ -178,5 +178,6 @@ func (w *Watch) readPage(after []byte, visit kv.ListFunc) (next []byte, err erro
 	}
 	v := request.ViewFor(w.ctx, w.c, all)
 	defer v.Close()
-	return kv.Walk(w.c, v, kv.ListOptions{Prefix: w.filter.Prefix, After: after, Limit: pageKeys, Values: true}, visit)
+	page := kv.ListOptions{Prefix: w.filter.Prefix, After: after, Limit: pageKeys, Values: true, Copies: 1}
+	return kv.Walk(w.c, v, page, visit)
 }

@@ -8,10 +8,12 @@ import (
 	"net"
 	"net/http"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/api"
@@ -385,5 +387,32 @@ func TestAResponseDoesNotWaitForAnUnreadBody(t *testing.T) {
 				t.Errorf("the next request on the connection: %v, %v", resp, err)
 			}
 		}
+	})
+}
+
+// A list that has begun must not lack the memory for a later value.
+func TestConcurrentListsOfLargeValuesAreComplete(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s := greedy(t, apitest.Config{HTTP: api.Config{MaxMemory: 4 << 20}})
+		for i, size := range []int{40_000, 40_000, 40_000, 500_000} {
+			s.Put(fmt.Sprint("/kv/a/", i), strings.Repeat("x", size)).Want(200)
+		}
+		var clients sync.WaitGroup
+		for i := range 64 {
+			target := []string{"/kv?prefix=a/&values=true", stateWatch + "&wait=0s"}[i%2]
+			conn := send(t, s.HTTP.Listener.Addr().String(), fmt.Sprint("10.0.1.", i/2), rawGet(target))
+			clients.Go(func() {
+				time.Sleep(10 * time.Millisecond) // the other lists begin meanwhile
+				resp, err := http.ReadResponse(bufio.NewReader(conn), nil)
+				if !assert.NoError(t, err, target) {
+					return
+				}
+				defer resp.Body.Close()
+				n, err := io.Copy(io.Discard, resp.Body)
+				assert.NoError(t, err, target)
+				assert.Greater(t, n, int64(620_000), target)
+			})
+		}
+		clients.Wait()
 	})
 }
