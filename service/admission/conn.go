@@ -19,6 +19,8 @@ const (
 	HeaderTimeout = 10 * time.Second
 	// headerGrowth is how many bytes of memory a byte of a header takes, if its fields are tiny.
 	headerGrowth = 24
+	// shortHeader is the size in bytes of a packet, and so of the first part of a TLS handshake.
+	shortHeader = 1500
 	// readAhead is how many bytes of a request can arrive with the previous one: a record of TLS.
 	readAhead = 16 << 10
 	// lingerTimeout is how long a client may take to read why its TLS handshake failed.
@@ -56,7 +58,7 @@ type conn struct {
 
 	state   atomic.Int32 // an http.ConnState
 	header  atomic.Int64 // the bytes of the next request that have arrived
-	counted atomic.Bool  // for Pools.headers
+	counted atomic.Int64 // its part of Pools.headerBytes
 
 	// The handshake of TLS sets these.
 	secure, http2 atomic.Bool
@@ -97,10 +99,31 @@ func (c *conn) is(state http.ConnState) bool { return c.state.Load() == int32(st
 
 func (c *conn) endHeader() {
 	c.header.Store(0)
-	wasCounted := c.counted.Swap(false)
-	if wasCounted {
+	if c.counted.Load() > 0 {
 		c.pools.headers.Remove(c.Conn)
 	}
+	if !c.is(http.StateActive) { // a request calls it when a quota counts its header
+		c.uncountHeader()
+	}
+}
+
+func (c *conn) uncountHeader() {
+	if c != nil && c.counted.Load() > 0 {
+		c.pools.headerBytes.Add(-c.counted.Swap(0))
+	}
+}
+
+// countHeader counts the memory of an unfinished header. A displaced header keeps its memory until
+// its goroutine runs, and in a flood thousands of these wait for a lock or a processor. If they
+// have too much memory, a long header ends without waiting.
+func (c *conn) countHeader(arrived int64) {
+	size := headerGrowth * arrived
+	total := c.pools.headerBytes.Add(size - c.counted.Swap(size))
+	if arrived > shortHeader && total > 2*c.pools.cfg.MaxMemory {
+		_ = c.Conn.Close()
+		return
+	}
+	c.pools.headers.Add(c.Conn, *c.tenant.Load(), size)
 }
 
 // SetReadDeadline detects the start of the next request on an idle connection: net/http then
@@ -124,8 +147,7 @@ func (c *conn) Read(p []byte) (int, error) {
 	case !c.is(http.StateNew) && !c.is(http.StateIdle):
 		return c.source.Read(p)
 	case c.header.Load() > 0:
-		c.counted.Store(true)
-		c.pools.headers.Add(c.Conn, *c.tenant.Load(), headerGrowth*c.header.Load())
+		c.countHeader(c.header.Load())
 	}
 	n, err := c.source.Read(p)
 	c.header.Add(int64(n))
@@ -154,6 +176,7 @@ func (c *conn) CloseWrite() error {
 func (c *conn) Close() error {
 	c.pools.connections.Remove(c.Conn)
 	c.endHeader()
+	c.uncountHeader()
 	hadHTTP2 := c.http2.Swap(false)
 	if hadHTTP2 {
 		c.pools.http2.Release(1)

@@ -62,3 +62,24 @@ func TestListenersShareTheLimit(t *testing.T) {
 	require.NoError(t, first.Close())
 	require.Equal(t, 1, p.Connections())
 }
+
+// The goroutine of the first connection does not run, like those that wait in a flood.
+func TestDisplacedHeadersCountUntilTheyEnd(t *testing.T) {
+	p := smallPools()
+	flood, _ := pair(t, p)
+	flood.countHeader(p.cfg.MaxMemory)
+	read := func(arrived int64) error {
+		c, client := pair(t, p)
+		defer c.Close()
+		c.header.Store(arrived)
+		_, err := client.Write([]byte("x"))
+		require.NoError(t, err)
+		_, err = c.Read(make([]byte, 1))
+		return err
+	}
+	require.NoError(t, read(shortHeader))
+	require.ErrorIs(t, read(shortHeader+1), net.ErrClosed)
+	_ = flood.Close() // it is displaced, and so closed already
+	require.NoError(t, read(shortHeader+1))
+	require.Zero(t, p.headerBytes.Load())
+}
