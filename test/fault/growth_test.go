@@ -238,6 +238,20 @@ func TestASnapshotCostsNoHistory(t *testing.T) {
 		_, err := d.leave(smallDiskReserve + spare)
 		must(t, err)
 	}
+	awaitOneSnapshot := func() {
+		testkit.Until(t, "the removal of the older snapshot", func() bool {
+			return healthOf(t, n).Persistence.Disk.Snapshots < 200<<20
+		})
+		// After its first minute the node scrubs that snapshot, whose space returns only at the close.
+		testkit.Until(t, "the node to close it", func() bool { return !hasRemovedSnapshotOpen(n) })
+	}
+
+	// The node has kept an older snapshot while its disk was ample. It must remove that one first,
+	// or the freed space would hide what the next snapshot takes.
+	leave(225 << 20)
+	putRandom(t, n, "first")
+	must(t, post(t, n, "/cluster/snapshot"))
+	awaitOneSnapshot()
 
 	leave(225 << 20)
 	putRandom(t, n, "before")
@@ -248,11 +262,7 @@ func TestASnapshotCostsNoHistory(t *testing.T) {
 		require.Greater(t, history.LimitBytes, int64(80<<20), "the snapshot lowers the limit of the history")
 	}
 	must(t, <-done)
-	testkit.Until(t, "the removal of the older snapshot", func() bool {
-		return healthOf(t, n).Persistence.Disk.Snapshots < 200<<20
-	})
-	// After its first minute the node scrubs that snapshot, whose space returns only at the close.
-	testkit.Until(t, "the node to close it", func() bool { return !hasRemovedSnapshotOpen(n) })
+	awaitOneSnapshot()
 
 	leave(75 << 20)
 	putRandom(t, n, "between")
