@@ -242,7 +242,7 @@ func TestASnapshotCostsNoHistory(t *testing.T) {
 		testkit.Until(t, "the removal of the older snapshot", func() bool {
 			return healthOf(t, n).Persistence.Disk.Snapshots < 200<<20
 		})
-		// After its first minute the node scrubs that snapshot, whose space returns only at the close.
+		// After its first minute the node scrubs that snapshot. Its space returns at the close.
 		testkit.Until(t, "the node to close it", func() bool { return !hasRemovedSnapshotOpen(n) })
 	}
 
