@@ -329,6 +329,9 @@ func TestWatchesThatDoNotReadShareABudget(t *testing.T) {
 			for range 3 {
 				s.Put("/kv/large", strings.Repeat("v", size)).Want(200)
 				require.Greater(t, len(live.Next().Data), size)
+				// The count below needs each watch to have run before the next write. A late one
+				// would take two events at once, or none yet.
+				synctest.Wait()
 			}
 		})
 		// Each watch that has got the event holds two chunks for sending it.
