@@ -1,6 +1,7 @@
 package raftstore_test
 
 import (
+	"errors"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -94,8 +95,13 @@ func TestALeaderThatStepsDownWaitsForASlowElection(t *testing.T) {
 		old.LoseLargeMessages(1000)
 		_, err := old.Put("k", strings.Repeat("v", 2000))
 		require.ErrorIs(t, err, raftstore.ErrOutcomeUnknown)
-		require.Eventually(t, func() bool { return !old.Store.IsLeader() }, time.Minute, 100*time.Millisecond)
-		require.Never(t, func() bool { return old.Store.State() == "leader" }, 20*time.Second, 100*time.Millisecond)
+		testkit.Until(t, "the leader to step down", func() bool { return !old.Store.IsLeader() })
+		testkit.Consistently(t, 20*time.Second, func() error {
+			if old.Store.State() == "leader" {
+				return errors.New("the old leader was elected again")
+			}
+			return nil
+		})
 	})
 }
 
