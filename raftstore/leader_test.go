@@ -1,12 +1,12 @@
 package raftstore_test
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -165,56 +165,38 @@ func TestFollowerGetsEntriesSoonAfterItIsBack(t *testing.T) {
 
 // A leader vanishes: writers that wait for its response get an unknown outcome as soon as
 // another node leads, and continue.
+//
+// The time of the election does not count, because delayed messages can split the votes several
+// times in a row. TestOneElectionReplacesASilentLeader bounds that time.
 func TestWritersGoOnWhenTheLeaderVanishes(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := raftstoretest.New(t, 3)
 		c.Delay(testkit.Size(40*time.Millisecond, 4*time.Millisecond))
-		for round := range testkit.Size(2, 4) {
+		for range testkit.Size(2, 4) {
 			gone := c.Leader()
-			var last, gap atomic.Int64
-			var mu sync.Mutex // orders their updates
-			ctx, stop := context.WithCancel(context.Background())
-			var wg sync.WaitGroup
-			for w, n := range c.Nodes {
-				if n == gone {
-					continue
-				}
-				for i := range 4 {
-					wg.Add(1)
-					go func() {
-						defer wg.Done()
-						for j := 0; ctx.Err() == nil; j++ {
-							if _, err := n.Put(fmt.Sprintf("%d-%d-%d", w, i, j), "v"); err == nil {
-								mu.Lock()
-								now := time.Now().UnixNano()
-								gap.Store(max(gap.Load(), now-cmp.Or(last.Load(), now)))
-								last.Store(now)
-								mu.Unlock()
-							}
+			ctx := testkit.Context(t)
+			var written, replaced atomic.Bool
+			var writers sync.WaitGroup
+			for i, n := range slices.Repeat(c.Followers(), 4) {
+				writers.Go(func() {
+					for done := false; !done && ctx.Err() == nil; {
+						hasNewLeader := replaced.Load()
+						if _, err := n.Put(fmt.Sprint("writer-", i), "v"); err == nil {
+							written.Store(true)
+							done = hasNewLeader
 						}
-					}()
-				}
+					}
+				})
 			}
-			testkit.Eventually(t, "the first write", func() error {
-				if last.Load() == 0 {
-					return errors.New("no write yet")
-				}
-				return nil
-			})
+			testkit.Until(t, "the first write", written.Load)
 			gone.Vanish()
-			at := time.Now()
-			testkit.Eventually(t, "writes under a new leader", func() error {
-				if time.Since(at) < 2*time.Second || last.Load() < at.Add(500*time.Millisecond).UnixNano() {
-					return errors.New("no write beside the leader that vanished")
-				}
-				return nil
-			})
-			t.Logf("round %d: %s without a write", round, time.Duration(gap.Load()))
-			if gap.Load() > int64(4*time.Second) {
-				t.Errorf("%s without a write", time.Duration(gap.Load()))
+			c.Leader(gone)
+			elected := time.Now()
+			replaced.Store(true)
+			writers.Wait()
+			if took := time.Since(elected); took > time.Second {
+				t.Errorf("the last writer continued %s after the election", took)
 			}
-			stop()
-			wg.Wait()
 			gone.Appear()
 			c.CheckEqual()
 		}
