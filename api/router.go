@@ -104,8 +104,14 @@ func (s *Server) handler(m *mounted, r Route) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { s.run(rt, w, r) })
 }
 
+// noStore forbids caching. A shared cache may keep a response without it, unless the request has
+// the header Authorization (RFC 9111, sections 3.5 and 4.2.2). It would then serve old values, and
+// give the response for an X-Konsul-Token to callers without a token.
+var noStore = []string{"no-store"}
+
 // ServeHTTP finds the route and serves the request.
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	w.Header()["Cache-Control"] = noStore
 	for _, m := range s.frontends {
 		if m.LoosePaths {
 			r = s.normalizePath(m, r)

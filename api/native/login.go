@@ -4,6 +4,7 @@ import (
 	"net/http"
 
 	"github.com/neogan74/konsul/api"
+	"github.com/neogan74/konsul/api/jsonbody"
 	"github.com/neogan74/konsul/client/wire"
 )
 
@@ -13,7 +14,10 @@ func (h tokenHandlers) login(r *api.Request) error {
 		return err
 	}
 	token, err := h.tokens.Login(r.Context(), r.Caller(), in)
-	return respondPrivate(r, http.StatusCreated, token, err)
+	if err != nil {
+		return err
+	}
+	return jsonbody.Send(r, http.StatusCreated, token)
 }
 
 func (h tokenHandlers) listLoginRules(r *api.Request) error {
@@ -21,7 +25,7 @@ func (h tokenHandlers) listLoginRules(r *api.Request) error {
 		return err
 	}
 	list, err := h.tokens.LoginRules(r.Context(), r.Caller())
-	return respondPrivate(r, http.StatusOK, wire.LoginRuleList{Rules: list}, err)
+	return respond(r, wire.LoginRuleList{Rules: list}, err)
 }
 
 func (h tokenHandlers) getLoginRule(r *api.Request) error {
@@ -30,7 +34,7 @@ func (h tokenHandlers) getLoginRule(r *api.Request) error {
 		return err
 	}
 	rule, err := h.tokens.LoginRule(r.Context(), r.Caller(), name)
-	return respondPrivate(r, http.StatusOK, rule, err)
+	return respond(r, rule, err)
 }
 
 func (h tokenHandlers) setLoginRule(r *api.Request) error {
@@ -40,7 +44,7 @@ func (h tokenHandlers) setLoginRule(r *api.Request) error {
 		return err
 	}
 	rule, err := h.tokens.SetLoginRule(r.Context(), r.Caller(), name, in)
-	return respondPrivate(r, http.StatusOK, rule, err)
+	return respond(r, rule, err)
 }
 
 func (h tokenHandlers) deleteLoginRule(r *api.Request) error {
@@ -49,5 +53,5 @@ func (h tokenHandlers) deleteLoginRule(r *api.Request) error {
 		return err
 	}
 	err := h.tokens.DeleteLoginRule(r.Context(), r.Caller(), name)
-	return respondPrivate(r, http.StatusOK, wire.ACLDeleted{Message: "login rule deleted", ID: name}, err)
+	return respond(r, wire.ACLDeleted{Message: "login rule deleted", ID: name}, err)
 }

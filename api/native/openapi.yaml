@@ -32,6 +32,7 @@ info:
       its outcome is unknown: send it again with the same `Idempotency-Key`.
     - `x-permission` of an operation is the permission that its token needs if the node has `acl.enabled`.
       Operations on tokens, policies and login rules always need a token.
+    - Every response has the header `Cache-Control: no-store`.
     - A request may have the header `X-Request-Id`. The response and the node's log then use this id.
     - A request may state a name in the header `X-Konsul-Author`, in at most 128 bytes of printable UTF-8. Its changes
       then have the author `NAME (unverified)`. A node with `acl.enabled` ignores the header.
@@ -1303,13 +1304,7 @@ paths:
       responses:
         "201":
           description: The token with its secret.
-          headers: &aclHeaders
-            X-Request-Id: {$ref: "#/components/headers/RequestId"}
-            X-Konsul-Index: {$ref: "#/components/headers/ResponseIndex"}
-            X-Konsul-Node: {$ref: "#/components/headers/RespondingNode"}
-            X-Konsul-Leader: {$ref: "#/components/headers/LeaderId"}
-            X-Konsul-Cluster: {$ref: "#/components/headers/ClusterId"}
-            Cache-Control: {$ref: "#/components/headers/NoStore"}
+          headers: *writeHeaders
           content: {application/json: {schema: {$ref: "#/components/schemas/Token"}}}
         "409": {$ref: "#/components/responses/Conflict"}
         default: {$ref: "#/components/responses/Failure"}
@@ -1324,9 +1319,7 @@ paths:
       responses:
         "200":
           description: The token with its rules.
-          headers:
-            X-Request-Id: {$ref: "#/components/headers/RequestId"}
-            Cache-Control: {$ref: "#/components/headers/NoStore"}
+          headers: *plainHeaders
           content: {application/json: {schema: {$ref: "#/components/schemas/Token"}}}
         default: {$ref: "#/components/responses/Failure"}
     delete:
@@ -1354,7 +1347,7 @@ paths:
       responses:
         "201":
           description: The token with its secret.
-          headers: *aclHeaders
+          headers: *writeHeaders
           content: {application/json: {schema: {$ref: "#/components/schemas/Token"}}}
         "409": {$ref: "#/components/responses/Conflict"}
         default: {$ref: "#/components/responses/Failure"}
@@ -1369,7 +1362,7 @@ paths:
       responses:
         "200":
           description: All login rules.
-          headers: *aclHeaders
+          headers: *writeHeaders
           content: {application/json: {schema: {$ref: "#/components/schemas/LoginRuleList"}}}
         default: {$ref: "#/components/responses/Failure"}
 
@@ -1447,7 +1440,6 @@ paths:
             X-Konsul-Node: {description: Only for another token., schema: {type: string}}
             X-Konsul-Leader: {$ref: "#/components/headers/LeaderId"}
             X-Konsul-Cluster: {$ref: "#/components/headers/ClusterId"}
-            Cache-Control: {$ref: "#/components/headers/NoStore"}
           content: {application/json: {schema: {$ref: "#/components/schemas/Decision"}}}
         "404": {$ref: "#/components/responses/NotFound"}
         default: {$ref: "#/components/responses/Failure"}
@@ -1462,7 +1454,7 @@ paths:
       responses:
         "200":
           description: All policies, the built-in ones first.
-          headers: *aclHeaders
+          headers: *writeHeaders
           content: {application/json: {schema: {$ref: "#/components/schemas/PolicyList"}}}
         default: {$ref: "#/components/responses/Failure"}
 
@@ -1518,7 +1510,7 @@ paths:
       responses:
         "200":
           description: All tokens, without secrets.
-          headers: *aclHeaders
+          headers: *writeHeaders
           content: {application/json: {schema: {$ref: "#/components/schemas/TokenList"}}}
         default: {$ref: "#/components/responses/Failure"}
     post:
@@ -1532,7 +1524,7 @@ paths:
       responses:
         "201":
           description: The token with its secret.
-          headers: *aclHeaders
+          headers: *writeHeaders
           content: {application/json: {schema: {$ref: "#/components/schemas/Token"}}}
         "404": {$ref: "#/components/responses/NotFound"}
         "409": {$ref: "#/components/responses/Conflict"}
@@ -1550,7 +1542,7 @@ paths:
       responses:
         "200":
           description: The token, without its secret.
-          headers: *aclHeaders
+          headers: *writeHeaders
           content: {application/json: {schema: {$ref: "#/components/schemas/Token"}}}
         "404": {$ref: "#/components/responses/NotFound"}
         default: {$ref: "#/components/responses/Failure"}
@@ -1568,7 +1560,7 @@ paths:
       responses:
         "200":
           description: The token, without its secret.
-          headers: *aclHeaders
+          headers: *writeHeaders
           content: {application/json: {schema: {$ref: "#/components/schemas/Token"}}}
         "404": {$ref: "#/components/responses/NotFound"}
         default: {$ref: "#/components/responses/Failure"}
@@ -1598,7 +1590,7 @@ paths:
       responses:
         "200":
           description: The token with its new secret. The old secret is invalid.
-          headers: *aclHeaders
+          headers: *writeHeaders
           content: {application/json: {schema: {$ref: "#/components/schemas/Token"}}}
         "404": {$ref: "#/components/responses/NotFound"}
         default: {$ref: "#/components/responses/Failure"}
@@ -1936,7 +1928,6 @@ components:
     LeaderId: {description: "The id of the leader, if one is known.", schema: {type: string}}
     Staleness: {description: The age of a stale read's state in milliseconds., schema: {type: integer, format: int64}}
     PermissionsDigest: {description: "With tokens, a text that changes with the caller's permissions.", schema: {type: string}}
-    NoStore: {required: true, schema: {type: string, enum: [no-store]}}
     RetryAfter: {description: The seconds after which the same request may succeed., schema: {type: integer}}
 
   requestBodies:
@@ -1983,15 +1974,15 @@ components:
       content: {application/json: {schema: {$ref: "#/components/schemas/RestoreResult"}}}
     OnePolicy:
       description: The policy.
-      headers: *aclHeaders
+      headers: *writeHeaders
       content: {application/json: {schema: {$ref: "#/components/schemas/Policy"}}}
     OneLoginRule:
       description: The login rule, with its defaults.
-      headers: *aclHeaders
+      headers: *writeHeaders
       content: {application/json: {schema: {$ref: "#/components/schemas/LoginRule"}}}
     AclRemoved:
       description: The token, policy or login rule was deleted.
-      headers: *aclHeaders
+      headers: *writeHeaders
       content: {application/json: {schema: {$ref: "#/components/schemas/AclDeleted"}}}
     ProbeSucceeded:
       description: The probe has succeeded.

@@ -1,8 +1,6 @@
 package native
 
 import (
-	"net/http"
-
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/client/wire"
 )
@@ -12,7 +10,7 @@ func (h tokenHandlers) listPolicies(r *api.Request) error {
 		return err
 	}
 	list, err := h.tokens.Policies(r.Context(), r.Caller())
-	return respondPrivate(r, http.StatusOK, wire.PolicyList{Policies: list}, err)
+	return respond(r, wire.PolicyList{Policies: list}, err)
 }
 
 func (h tokenHandlers) getPolicy(r *api.Request) error {
@@ -21,7 +19,7 @@ func (h tokenHandlers) getPolicy(r *api.Request) error {
 		return err
 	}
 	policy, err := h.tokens.Policy(r.Context(), r.Caller(), name)
-	return respondPrivate(r, http.StatusOK, policy, err)
+	return respond(r, policy, err)
 }
 
 func (h tokenHandlers) setPolicy(r *api.Request) error {
@@ -31,7 +29,7 @@ func (h tokenHandlers) setPolicy(r *api.Request) error {
 		return err
 	}
 	policy, err := h.tokens.SetPolicy(r.Context(), r.Caller(), name, in)
-	return respondPrivate(r, http.StatusOK, policy, err)
+	return respond(r, policy, err)
 }
 
 func (h tokenHandlers) deletePolicy(r *api.Request) error {
@@ -40,5 +38,5 @@ func (h tokenHandlers) deletePolicy(r *api.Request) error {
 		return err
 	}
 	err := h.tokens.DeletePolicy(r.Context(), r.Caller(), name)
-	return respondPrivate(r, http.StatusOK, wire.ACLDeleted{Message: "policy deleted", ID: name}, err)
+	return respond(r, wire.ACLDeleted{Message: "policy deleted", ID: name}, err)
 }

@@ -53,21 +53,15 @@ func (h tokenHandlers) routes() []api.Route {
 	}
 }
 
-// respondPrivate is respond for a result that no cache may store.
-func respondPrivate(r *api.Request, status int, result any, err error) error {
-	if err != nil {
-		return err
-	}
-	r.Header().Set("Cache-Control", "no-store")
-	return jsonbody.Send(r, status, result)
-}
-
 func (h tokenHandlers) bootstrap(r *api.Request) error {
 	if err := readAdmin(r, &struct{}{}); err != nil {
 		return err
 	}
 	token, err := h.tokens.Bootstrap(r.Context(), r.Caller())
-	return respondPrivate(r, http.StatusCreated, token, err)
+	if err != nil {
+		return err
+	}
+	return jsonbody.Send(r, http.StatusCreated, token)
 }
 
 func (h tokenHandlers) self(r *api.Request) error {
@@ -75,7 +69,7 @@ func (h tokenHandlers) self(r *api.Request) error {
 		return err
 	}
 	self, err := h.tokens.Self(r.Context(), r.Caller())
-	return respondPrivate(r, http.StatusOK, self, err)
+	return respond(r, self, err)
 }
 
 func (h tokenHandlers) deleteSelf(r *api.Request) error {
@@ -83,7 +77,7 @@ func (h tokenHandlers) deleteSelf(r *api.Request) error {
 		return err
 	}
 	id, err := h.tokens.DeleteSelf(r.Context(), r.Caller())
-	return respondPrivate(r, http.StatusOK, wire.ACLDeleted{Message: "token deleted", ID: id}, err)
+	return respond(r, wire.ACLDeleted{Message: "token deleted", ID: id}, err)
 }
 
 func (h tokenHandlers) access(r *api.Request) error {
@@ -91,7 +85,7 @@ func (h tokenHandlers) access(r *api.Request) error {
 		return err
 	}
 	access, err := h.tokens.Access(r.Context(), r.Caller())
-	return respondPrivate(r, http.StatusOK, access, err)
+	return respond(r, access, err)
 }
 
 func (h tokenHandlers) check(r *api.Request) error {
@@ -100,7 +94,7 @@ func (h tokenHandlers) check(r *api.Request) error {
 		return err
 	}
 	decision, err := h.tokens.Check(r.Context(), r.Caller(), in)
-	return respondPrivate(r, http.StatusOK, decision, err)
+	return respond(r, decision, err)
 }
 
 func (h tokenHandlers) list(r *api.Request) error {
@@ -108,7 +102,7 @@ func (h tokenHandlers) list(r *api.Request) error {
 		return err
 	}
 	list, err := h.tokens.List(r.Context(), r.Caller())
-	return respondPrivate(r, http.StatusOK, wire.TokenList{Tokens: list}, err)
+	return respond(r, wire.TokenList{Tokens: list}, err)
 }
 
 func (h tokenHandlers) create(r *api.Request) error {
@@ -117,7 +111,10 @@ func (h tokenHandlers) create(r *api.Request) error {
 		return err
 	}
 	token, err := h.tokens.Create(r.Context(), r.Caller(), in)
-	return respondPrivate(r, http.StatusCreated, token, err)
+	if err != nil {
+		return err
+	}
+	return jsonbody.Send(r, http.StatusCreated, token)
 }
 
 func (h tokenHandlers) get(r *api.Request) error {
@@ -126,7 +123,7 @@ func (h tokenHandlers) get(r *api.Request) error {
 		return err
 	}
 	token, err := h.tokens.Get(r.Context(), r.Caller(), id)
-	return respondPrivate(r, http.StatusOK, token, err)
+	return respond(r, token, err)
 }
 
 func (h tokenHandlers) update(r *api.Request) error {
@@ -136,7 +133,7 @@ func (h tokenHandlers) update(r *api.Request) error {
 		return err
 	}
 	token, err := h.tokens.Update(r.Context(), r.Caller(), id, in)
-	return respondPrivate(r, http.StatusOK, token, err)
+	return respond(r, token, err)
 }
 
 func (h tokenHandlers) delete(r *api.Request) error {
@@ -145,7 +142,7 @@ func (h tokenHandlers) delete(r *api.Request) error {
 		return err
 	}
 	err := h.tokens.Delete(r.Context(), r.Caller(), id)
-	return respondPrivate(r, http.StatusOK, wire.ACLDeleted{Message: "token deleted", ID: id}, err)
+	return respond(r, wire.ACLDeleted{Message: "token deleted", ID: id}, err)
 }
 
 func (h tokenHandlers) rotate(r *api.Request) error {
@@ -154,5 +151,5 @@ func (h tokenHandlers) rotate(r *api.Request) error {
 		return err
 	}
 	token, err := h.tokens.Rotate(r.Context(), r.Caller(), id)
-	return respondPrivate(r, http.StatusOK, token, err)
+	return respond(r, token, err)
 }

@@ -64,7 +64,6 @@ func protect(h http.Header) {
 	h.Set("Content-Security-Policy", "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; "+
 		"connect-src 'self'; form-action 'self'; base-uri 'self'; frame-ancestors 'none'")
 	h.Set("Referrer-Policy", "same-origin")
-	h.Set("Cache-Control", "no-store")
 	h.Set("X-Konsul-Console", "1") // tells the script that the response is not from a proxy
 }
 

@@ -10,7 +10,10 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/consul/aclrules"
+	v1 "github.com/neogan74/konsul/consul/v1"
+	"github.com/neogan74/konsul/test/api/frontendtest"
 )
 
 const (
@@ -213,5 +216,19 @@ func TestConsulsRulesOnAHost(t *testing.T) {
 			h.Put("/v1/agent/reload", "", refused...).Want(403)
 			h.Put("/v1/agent/leave", "", refused...).Want(403)
 		}
+	})
+}
+
+func TestNoResponseOfAnAgentMayBeCached(t *testing.T) {
+	run(t, options{acl: true}, func(t *testing.T, f *fleet) {
+		h := f.startHost("a")
+		f.do("PUT", "/kv/app/x", "secret").Want(200)
+		reader, _ := f.token(`{"keys":{"":"read"},"services":{"":"read"},"hosts":{"":"read"}}`, 0)
+		own := v1.HostFrontend(nil, nil, nil, v1.Config{})
+		forwarded := api.Frontend{Routes: []api.Route{{Method: "GET", Pattern: api.KeyPattern}}}
+		frontendtest.NoResponseMayBeCached(t, &h.Server, reader, own, forwarded)
+
+		f.stopServers(f.cluster.Nodes...)
+		frontendtest.NoResponseMayBeCached(t, &h.Server, reader, forwarded)
 	})
 }

@@ -47,7 +47,6 @@ func (c serverCall) sendToken(t wire.Token) error {
 	if t.ExpiresIn != nil {
 		out.ExpirationTime = new(time.Now().Add(time.Duration(*t.ExpiresIn)).UTC())
 	}
-	c.Header().Set("Cache-Control", "no-store")
 	return c.reply(out)
 }
 

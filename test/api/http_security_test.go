@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/internal/backup"
 	"github.com/neogan74/konsul/internal/security/acl"
@@ -23,6 +24,17 @@ func TestNoResponseRunsAsAPage(t *testing.T) {
 		"/": "default-src 'none'", "/ui/": "default-src 'none'", "/ui/nowhere": "default-src 'none'",
 		"/kv/x": "", "/kv/none": "", "/export": "", "/nowhere": "", "/metrics": "",
 	}, frontendtest.Console)
+}
+
+func TestNoResponseMayBeCached(t *testing.T) {
+	t.Parallel()
+	l := apitest.NewLocal(t)
+	secret, _ := l.Token(t, frontendtest.Everything, 0)
+	cfg := apitest.Config{Service: service.Config{ACL: true}, Frontends: []apitest.Frontend{frontendtest.Console}}
+	s := apitest.Start(t, cfg, l, apitest.SomeCluster())
+	s.Put("/kv/app/x", "secret", "X-Konsul-Token", secret).Want(200)
+	console := frontendtest.Console(service.New(service.Config{}, l, &apitest.Cluster{}))
+	frontendtest.NoResponseMayBeCached(t, s, secret, api.Frontend{Routes: nativeRoutes(l)}, console)
 }
 
 // With the policy of docs/guides/tokens.md for the change to tokens, only the routes for tokens

@@ -23,7 +23,7 @@ func TestWatchPrefix(t *testing.T) {
 	when := l.StopClock()
 	s.Put("/kv/a/0", "before").Want(200)
 	w := s.Watch("/watch?prefix=a/&prev=true")
-	if w.Header.Get("X-Konsul-Index") == "" || w.Header.Get("Cache-Control") != "no-cache" {
+	if w.Header.Get("X-Konsul-Index") == "" || w.Header.Get("Cache-Control") != "no-store" {
 		t.Fatalf("%v", w.Header)
 	}
 	i1 := s.Put("/kv/a/1", "x").Want(200).Uint("modify_index")

@@ -3,10 +3,14 @@ package frontendtest
 import (
 	"crypto/rand"
 	"fmt"
+	"net/http"
 	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
@@ -104,6 +108,34 @@ func EveryRouteNeedsItsToken(t *testing.T, cfg apitest.Config, routes []api.Rout
 		if a := call(right); a.Status == 401 || a.Status == 403 {
 			t.Errorf("%s: %d %s", route, a.Status, a.Body)
 		}
+	}
+}
+
+// NoResponseMayBeCached checks that s forbids caching in the responses of all routes of the
+// frontends, with and without a token, and in those to unknown paths and methods.
+func NoResponseMayBeCached(t *testing.T, s *apitest.Server, secret string, frontends ...api.Frontend) {
+	t.Helper()
+	check := func(method, target, secret string) {
+		// The parameter shortens a CPU profile. A watch does not end, so no body is read.
+		if strings.Contains(target, "pprof") {
+			target += "?seconds=1"
+		}
+		resp, err := s.HTTP.Client().Transport.RoundTrip(s.Request(method, target, nil, "X-Konsul-Token", secret))
+		require.NoError(t, err, "%s %s", method, target)
+		require.NoError(t, resp.Body.Close())
+		assert.Equal(t, []string{"no-store"}, resp.Header["Cache-Control"], "%s %s: %s", method, target, resp.Status)
+	}
+	for _, frontend := range frontends {
+		require.NotEmpty(t, frontend.Routes)
+		for _, r := range frontend.Routes {
+			pattern := strings.ReplaceAll(frontend.Prefix+r.Pattern, "{file}", "console.css")
+			method, target := requestFor(RouteCase{}, r.Method+" "+pattern)
+			check(method, target, "")
+			check(method, target, secret)
+			check(http.MethodPatch, target, secret)
+		}
+		check(http.MethodGet, frontend.Prefix+"/nowhere", secret)
+		check("UNKNOWN", frontend.Prefix+"/nowhere", secret)
 	}
 }
 
