@@ -17,8 +17,7 @@ import (
 	"github.com/neogan74/konsul/raftstore/timing"
 )
 
-var errQueueFull = fmt.Errorf("%w: the queue of proposals is full, and this caller has used its share: "+
-	"send fewer writes at a time", ErrOverloaded)
+var errQueueFull = fmt.Errorf("%w: the queue of proposals is full: try again later", ErrOverloaded)
 
 // errWaitedTooLong is the error of a command that was not sent before ctx ended.
 func errWaitedTooLong(ctx context.Context) error {

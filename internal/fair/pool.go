@@ -6,8 +6,8 @@ import (
 	"sync"
 )
 
-// ErrShare means that a pool is full, and that the tenant has reached its share of it.
-var ErrShare = errors.New("the capacity is exhausted, and the caller has used its share")
+// ErrShare means that a pool is full, and that no other tenant is larger than the caller's would be.
+var ErrShare = errors.New("the capacity is exhausted: try again later")
 
 // Pool is a semaphore for short work, which gives each release to the tenant that holds least. Work
 // that waits for a client needs a Quota instead. A pool starts no goroutine. It is safe for

@@ -64,8 +64,8 @@ var (
 	ErrClientGone = errors.New("client went away")
 
 	errIdempotencyFull = &Error{Code: "overloaded", RetryAfter: 10,
-		Text: "nothing was applied: the idempotency results of the last 10 minutes fill this client's share; " +
-			"wait, or write without a key"}
+		Text: "nothing was applied: the idempotency results of the last 10 minutes leave no space " +
+			"for another one of this client; wait, or write without a key"}
 )
 
 // New returns an error with a code.

@@ -88,7 +88,7 @@ func refusedByRegistry(res *command.Result) error {
 		return &Error{
 			Code: "registry_full",
 			Text: fmt.Sprintf("the registry is full: the registration would take it beyond its quota of %d bytes, "+
-				"and the service or node has used its share of the reserve; %s", res.Limit, QuotaAdvice),
+				"and the reserve has no space for this service or node; %s", res.Limit, QuotaAdvice),
 			Limit: new(res.Limit),
 		}
 	case command.Result_EXISTS:
