@@ -22,4 +22,4 @@ func (s *Store) Propose(ctx context.Context, t command.Type, m proto.Message) (*
 func (s *Store) Proposals() int64 { return s.queue.slots.inUse() }
 
 // LimitContenders makes the leader admit n contenders with short keys from other nodes.
-func (s *Store) LimitContenders(n int64) { s.contenders = fair.NewQuota(n * (contenderBytes + 64)) }
+func (s *Store) LimitContenders(n int64) { s.contenders = fair.NewSlots(n * (contenderBytes + 64)) }

@@ -98,7 +98,7 @@ func TestLargeWritesWaitAtTheFollower(t *testing.T) {
 	})
 }
 
-func TestAFloodOfContendersLeavesAReserve(t *testing.T) {
+func TestAFloodOfContendersYieldsToOthers(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const slots = 5
 		c := raftstoretest.New(t, 2)
@@ -120,11 +120,13 @@ func TestAFloodOfContendersLeavesAReserve(t *testing.T) {
 			}()
 			bubble.Tick()
 		}
-		for range slots {
+		for range slots + 1 {
 			contend("flooder")
 		}
 		require.ErrorIs(t, <-ended, raftstore.ErrOverloaded)
+		require.Equal(t, slots, leader.LockWaiters([]byte("flooder")))
 		contend("app")
+		require.ErrorIs(t, <-ended, raftstore.ErrOverloaded)
 		require.Empty(t, ended)
 		require.Equal(t, 1, leader.LockWaiters([]byte("app")))
 		require.Equal(t, slots-1, leader.LockWaiters([]byte("flooder")))

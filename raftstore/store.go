@@ -46,7 +46,7 @@ type Store struct {
 	backups  *backupSource
 	locks    *fsm.LockQueue
 
-	contenders *fair.Quota // of maxContenderBytes
+	contenders *fair.Slots // of maxContenderBytes
 
 	repair     *repair
 	logMatch   *divergence.LogMatch
