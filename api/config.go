@@ -28,8 +28,8 @@ type Config struct {
 	// MaxInFlight bounds the requests in progress; further ones get 429. Waiting blocking reads and
 	// watches count for MaxWaiting instead. Default 4,096.
 	MaxInFlight int
-	// MaxWaiting bounds the watches and waiting blocking reads together. One client gets 80 % of
-	// them. Default 12,500.
+	// MaxWaiting bounds the watches and waiting blocking reads together. At the limit, the
+	// client with the most loses its oldest one to a smaller client. Default 12,500.
 	MaxWaiting int
 
 	// ClientRate is how many requests a second one token may send from one address; 0 = no limit.

@@ -107,10 +107,12 @@ func TestForwardedWaitsCountForTheirVerifiedToken(t *testing.T) {
 		modest, _ := f.token(webRules, 0)
 		target := "/v1/health/service/web?wait=2s&index=" +
 			f.do("GET", "/v1/health/service/web", "").Header.Get("X-Consul-Index")
+		displaced := h.begin("GET", target, greedy)
 		kept := h.begin("GET", target, greedy)
 		refused := h.begin("GET", target, greedy)
 		served := h.begin("GET", target, modest)
 		assert.Equal(t, 429, <-refused)
+		assert.Equal(t, 429, <-displaced)
 		assert.Equal(t, 200, <-served)
 		assert.Equal(t, 200, <-kept)
 	})

@@ -3,15 +3,18 @@ package admission
 import "github.com/neogan74/konsul/service/apierror"
 
 var (
-	errNoMemory        = beyondShare("large requests and responses at the same time")
-	errTooManyRequests = beyondShare("requests at the same time")
-	errTooManyWaiting  = beyondShare("watches and waiting reads")
-	errClientRate      = apierror.Overloaded("this client sends more requests a second than it may " +
+	errNoMemory        = tooMany("large requests and responses at the same time")
+	errTooManyRequests = tooMany("requests at the same time")
+	errTooManyWaiting  = tooMany("watches and waiting reads")
+
+	errDisplaced = apierror.Overloaded("the node has too many watches and waiting reads, " +
+		"and has ended the oldest one of the client with the most: resume it later, and use fewer")
+	errClientRate = apierror.Overloaded("this client sends more requests a second than it may " +
 		"(http.client_rate)")
 )
 
-// beyondShare returns the error for a tenant that has reached its share of a pool.
-func beyondShare(things string) error {
-	return apierror.Overloaded("the node has too many " + things +
-		", and this client has used its share: use fewer, or try again later")
+// tooMany returns the error for a full pool. It does not blame the client, because other clients
+// can fill a pool while this one holds nothing.
+func tooMany(things string) error {
+	return apierror.Overloaded("the node has too many " + things + ": try again later")
 }

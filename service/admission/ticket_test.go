@@ -2,6 +2,7 @@ package admission
 
 import (
 	"context"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"testing"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/service/apierror"
 )
@@ -37,7 +39,7 @@ func TestAWaitingRequestIsNotInProgress(t *testing.T) {
 		require.NoError(t, ticket.Admit())
 		for range 2 { // a blocking read may wait several times, and counts once
 			require.NoError(t, ticket.AcquireWorker())
-			end, err := ticket.BeginWait()
+			end, err := ticket.BeginWait(func(error) {})
 			require.NoError(t, err)
 			require.Zero(t, p.InFlight())
 			require.Zero(t, p.workers.Used())
@@ -47,6 +49,40 @@ func TestAWaitingRequestIsNotInProgress(t *testing.T) {
 		require.EqualValues(t, 1, p.Waiting())
 		require.Equal(t, 2*time.Minute, ticket.Waited())
 	})
+}
+
+// A watch whose client does not read outlasts its slot. Such watches must not fill the connections.
+func TestADisplacedRequestNoLongerProtectsItsConnection(t *testing.T) {
+	p := smallPools()
+	connect := func() *closeRecorder {
+		c := new(closeRecorder)
+		p.connections.Add(c, fair.Client("", "10.0.0.1:1"), 1)
+		return c
+	}
+	wait := func(host string) *closeRecorder {
+		c, ticket := connect(), open(t.Context(), p, host)
+		ticket.conn = &conn{Conn: c, pools: p}
+		_, err := ticket.BeginWait(func(error) {})
+		require.NoError(t, err)
+		return c
+	}
+	displaced, kept, newcomer := wait("1"), wait("1"), wait("2")
+	for range 2 * p.cfg.MaxConnections {
+		connect()
+	}
+	require.True(t, displaced.closed)
+	require.False(t, kept.closed)
+	require.False(t, newcomer.closed)
+}
+
+type closeRecorder struct {
+	net.Conn
+	closed bool
+}
+
+func (c *closeRecorder) Close() error {
+	c.closed = true
+	return nil
 }
 
 func TestWorkerSlots(t *testing.T) {

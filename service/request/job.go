@@ -28,5 +28,5 @@ func BeginJob(ctx context.Context, c *Caller, j admission.Job) (_ context.Contex
 	c.ticket.ExtendDeadlines(JobTimeout)
 	ctx, done := LongContext(ctx, c)
 	ctx, cancel := context.WithTimeout(ctx, JobTimeout)
-	return ctx, func() { cancel(); done(); leave() }, nil
+	return ctx, func() { cancel(); done(nil); leave() }, nil
 }

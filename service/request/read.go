@@ -218,15 +218,16 @@ func ChangesUnknown(err error) bool {
 func Block(
 	parent context.Context, c *Caller, limit time.Duration, await func(context.Context) error,
 ) (done bool, err error) {
-	leave, err := EnterWaiting(c)
+	ctx, cancel := LongContext(parent, c)
+	defer cancel(nil)
+	leave, err := EnterWaiting(c, cancel)
 	if err != nil {
 		return false, err
 	}
 	defer leave()
 	c.ticket.ExtendDeadlines(limit)
-	ctx, cancel := LongContext(parent, c)
-	defer cancel()
-	defer time.AfterFunc(limit, cancel).Stop() // less memory than another context
+	timer := time.AfterFunc(limit, func() { cancel(nil) }) // less memory than another context
+	defer timer.Stop()
 	err = await(ctx)
 	switch {
 	case err == nil:

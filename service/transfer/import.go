@@ -60,7 +60,7 @@ func (t *Transfer) Import(
 	}
 	defer leave()
 	job, cancel := request.LongContext(ctx, c) // no timeout: a document can have any length
-	defer cancel()
+	defer cancel(nil)
 	defer c.Ticket().ExtendDeadlines(0) // the response gets a deadline of its own
 
 	im := &Importer{c: c, w: request.NewChunkWriter(ctx, job, t.backend, c), nodeID: t.backend.NodeID(), options: o}

@@ -203,7 +203,7 @@ func TestARefusedWatchIsAudited(t *testing.T) {
 		l := apitest.NewLocal(t)
 		large, largeID := l.Token(t, `{"keys":{"":"read"}}`, 0)
 		s := apitest.Start(t,
-			apitest.Config{Service: service.Config{ACL: true, Audit: log}, HTTP: api.Config{MaxWaiting: 2}}, l, nil)
+			apitest.Config{Service: service.Config{ACL: true, Audit: log}, HTTP: api.Config{MaxWaiting: 1}}, l, nil)
 		s.Watch("/watch?key=a", "X-Konsul-Token", large)
 		s.Get("/watch?key=a", "X-Konsul-Token", large, "X-Request-Id", "newest").Want(429)
 
