@@ -246,17 +246,17 @@ func requestWith(token, method, target, body string) []byte {
 	return fmt.Appendf(request, "Content-Length: %d\r\n\r\n%s", len(body), body)
 }
 
-// tooMany returns a number of clients that exceeds the target's waits. From other addresses than
-// that of the services it also exceeds the connections, since such a flood may disturb its own
-// address.
+// tooMany returns a number of clients that exceeds the target's waits, which may use four fifths of
+// the connections. It also exceeds the connections, unless the flood may disturb the services: if
+// it comes from their address, or from pods with their token that each have fewer connections.
 //
 // A flood from many addresses can displace a new connection once an eighth of the limit has
 // followed it. With the small limit of the short form that takes only 50 ms, which a busy machine
 // can need for a request. So there, fewer clients than that eighth reconnect at a time.
 func (a *attacker) tooMany() int {
 	switch {
-	case a.addresses == 0:
-		return a.target.connections * 3 / 4
+	case a.addresses == 0, a.addresses == pods:
+		return a.target.connections * 13 / 16
 	case a.addresses > 1 && testing.Short():
 		return a.target.connections * 17 / 16
 	}

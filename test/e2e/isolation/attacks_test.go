@@ -118,6 +118,10 @@ func silentDNSConnections(a *attacker) {
 
 func watches(a *attacker) { a.repeat(a.tooMany(), a.request("GET", "/watch?key=evil/quiet", "")) }
 
+func blockingQueries(a *attacker) {
+	a.repeat(a.tooMany(), a.request("GET", "/v1/kv/evil/quiet?index=1", ""))
+}
+
 func lockWaiters(a *attacker) {
 	ctx := testkit.Context(a.t)
 	sessions := make([]string, 16)

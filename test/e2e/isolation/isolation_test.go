@@ -20,7 +20,10 @@ type neighbour struct {
 	name     string
 	rules    string            // of its token; "" = it has none
 	settings map[string]string // of the server
-	attacks  []attack
+	// release makes it a faulty release of the service on the server, with that service's token.
+	// Its pods run on many hosts, so it attacks no host agent.
+	release bool
+	attacks []attack
 }
 
 // attack tries to use up one resource.
@@ -35,6 +38,9 @@ type attack struct {
 const (
 	serviceRules = `{"services":{"evil":"write"},"keys":{"evil/":"write"},"sessions":"write"}`
 	fleetRules   = `{"hosts":{"":"write"}}`
+
+	// pods is the size of a release.
+	pods = 30
 
 	noWait   = `^429 .*too many watches`
 	noMemory = `^429 .*too many large requests`
@@ -68,6 +74,13 @@ var neighbours = []neighbour{
 		{"large writes", largeWrites, writesAreLimited},
 		{"instances", fillWithInstances, saw(`^409`)},
 	}},
+	{name: "a faulty release", release: true, attacks: []attack{
+		{"watches", fromAddresses(pods, watches), saw(noWait)},
+		{"blocking queries", fromAddresses(pods, blockingQueries), saw(noWait)},
+		{"lock waiters", fromAddresses(pods, lockWaiters), saw(noWait)},
+		{"unread responses", fromAddresses(pods, unreadResponses), buffersAreFull},
+		{"slow bodies", fromAddresses(pods, slowBodies), bodiesAreLimited},
+	}},
 	{name: "a host's token", rules: fleetRules, attacks: []attack{
 		{"waits", deniedQueries, saw(noWait)},
 		{"changes of its node", fromAddresses(1, changesOfNode), sawTimes(500, `^(200|429)`)},
@@ -92,8 +105,9 @@ func TestAServiceBesideHostileNeighbours(t *testing.T) {
 	for _, n := range neighbours {
 		t.Run(n.name, func(t *testing.T) {
 			harness.Parallel(t)
-			for _, target := range []string{"server", "agent"} {
-				t.Run(target, func(t *testing.T) { n.run(t, target) })
+			t.Run("server", func(t *testing.T) { n.run(t, "server") })
+			if !n.release {
+				t.Run("agent", func(t *testing.T) { n.run(t, "agent") })
 			}
 		})
 	}
@@ -110,6 +124,9 @@ func (n neighbour) run(t *testing.T, target string) {
 	token := ""
 	if n.rules != "" {
 		token = c.token(t, "evil", n.rules)
+	}
+	if n.release {
+		token = services[0].api.Token
 	}
 	// The short form outlasts the interval of a check, and the long form the lease of a host.
 	duration := testkit.Size(1200*time.Millisecond, 15*time.Second)

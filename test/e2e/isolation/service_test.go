@@ -89,7 +89,9 @@ func (s *service) repeat(ctx context.Context, activity func(*service, context.Co
 func startService(t *testing.T, c *cluster, name string, p process) *service {
 	t.Helper()
 	ctx := testkit.Context(t)
-	rules := fmt.Sprintf(`{"services":{%q:"write"},"keys":{%q:"write"},"sessions":"write","checks":"read"}`,
+	// A faulty release of the service uses the keys below evil/.
+	rules := fmt.Sprintf(
+		`{"services":{%q:"write"},"keys":{%q:"write","evil/":"write"},"sessions":"write","checks":"read"}`,
 		name, name+"/")
 	s := &service{name: name, api: p.As(c.token(t, name, rules)).WithoutReuse(), dnsAddr: p.DNS}
 	s.failing.Store("red")
