@@ -55,7 +55,7 @@ simulate: ## whole nodes under random faults for the time FOR; SEED=N repeats a 
 lint: ## formatting, vet, the rules for imports and for style
 	go -C tools build -o ../bin/ github.com/golangci/golangci-lint/v2/cmd/golangci-lint
 	bin/golangci-lint run
-	cd test/interop && ../../bin/golangci-lint run ./browser ./programs/... ./proxies
+	cd test/interop && ../../bin/golangci-lint run ./browser ./internal/... ./programs/... ./proxies
 	go -C tools run ./style ..
 	! gofmt -l . | grep .
 

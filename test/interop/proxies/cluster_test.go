@@ -1,6 +1,7 @@
-// Package proxies runs Konsul's clients through real nginx and HAProxy: `.ci/run proxies`. It takes
-// their settings from docs/guides/load-balancer.md. It needs Debian's nginx, haproxy, chromium,
-// nodejs and python3.
+// Package proxies runs Konsul's clients through real nginx, HAProxy and Varnish: `.ci/run proxies`.
+// It takes their settings from docs/guides/load-balancer.md. It also configures nginx as
+// docs/guides/pull.md does, which needs root. It needs Debian's nginx, haproxy, varnish, chromium,
+// curl, nodejs and python3.
 package proxies
 
 import (
@@ -93,6 +94,13 @@ type output string
 // start runs a program until the test ends.
 func start(t *testing.T, env []string, argv ...string) output {
 	t.Helper()
+	_, out := startProcess(t, env, argv...)
+	return out
+}
+
+// startProcess is like start, and also returns the process.
+func startProcess(t *testing.T, env []string, argv ...string) (*harness.Process, output) {
+	t.Helper()
 	log := filepath.Join(t.TempDir(), "log")
 	process, err := harness.StartProcess(argv, env, ".", log)
 	require.NoError(t, err)
@@ -103,7 +111,16 @@ func start(t *testing.T, env []string, argv ...string) output {
 			t.Logf("output of %.200q:\n%s", argv, text[max(0, len(text)-1024):])
 		}
 	})
-	return output(log)
+	return process, output(log)
+}
+
+// startParent is like startProcess for a program with child processes. It ends the program with
+// SIGTERM, because SIGKILL would leave them behind.
+func startParent(t *testing.T, env []string, argv ...string) (*harness.Process, output) {
+	t.Helper()
+	process, out := startProcess(t, env, argv...)
+	t.Cleanup(func() { _ = process.Terminate(testkit.Timeout) }) // it may have ended already
+	return process, out
 }
 
 // lines returns the complete lines that contain a text.
@@ -122,4 +139,15 @@ func writeFile(t *testing.T, content string) (path string) {
 	path = filepath.Join(t.TempDir(), "file")
 	require.NoError(t, os.WriteFile(path, []byte(content), 0o600))
 	return path
+}
+
+// token returns the secret of a new token with these rules.
+func (c *cluster) token(t *testing.T, rules client.Rules) string {
+	t.Helper()
+	ctx := testkit.Context(t)
+	_, err := c.direct.ACL().SetPolicy(ctx, "program", "", rules)
+	require.NoError(t, err)
+	token, err := c.direct.ACL().CreateToken(ctx, client.TokenSpec{Policies: []string{"program"}})
+	require.NoError(t, err)
+	return token.Secret
 }

@@ -54,13 +54,19 @@ func TestTheCommandLineReportsTheErrorsOfAProxy(t *testing.T) {
 	}
 }
 
+// relayTo returns a handler that passes each request to a node.
+func relayTo(n *harness.Node) *httputil.ReverseProxy {
+	forward := &httputil.ReverseProxy{Transport: &http.Transport{DisableKeepAlives: true}}
+	forward.Rewrite = func(r *httputil.ProxyRequest) { r.SetURL(&url.URL{Scheme: "http", Host: n.HTTP}) }
+	forward.ErrorLog = hclog.NewNullLogger().StandardLogger(nil) // the proxies give up on purpose
+	return forward
+}
+
 // interceptWrites returns another address of a node. There, hold runs between the node's response
 // to a write and its delivery.
 func interceptWrites(t *testing.T, n *harness.Node, hold func(*http.Request)) (address string) {
 	t.Helper()
-	forward := &httputil.ReverseProxy{Transport: &http.Transport{DisableKeepAlives: true}}
-	forward.Rewrite = func(r *httputil.ProxyRequest) { r.SetURL(&url.URL{Scheme: "http", Host: n.HTTP}) }
-	forward.ErrorLog = hclog.NewNullLogger().StandardLogger(nil) // the proxies give up on purpose
+	forward := relayTo(n)
 	forward.ModifyResponse = func(response *http.Response) error {
 		if response.Request.Method != http.MethodGet {
 			hold(response.Request)

@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"net"
 	"net/http"
-	"os"
-	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -16,6 +14,7 @@ import (
 
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
+	"github.com/neogan74/konsul/test/interop/internal/guide"
 )
 
 // settings are the configuration of a proxy, with the addresses that the guide uses.
@@ -24,18 +23,10 @@ type settings struct {
 	prefix              string // the path below which it serves Konsul
 }
 
-// guideBlock returns the code block of the guide that contains a text.
+// guideBlock returns the code block of the guide for load balancers that contains a text.
 func guideBlock(t *testing.T, text string) string {
 	t.Helper()
-	guide, err := os.ReadFile("../../../docs/guides/load-balancer.md")
-	require.NoError(t, err)
-	for _, block := range regexp.MustCompile("(?s)```(?:nginx|haproxy)\n(.*?)```").FindAllSubmatch(guide, -1) {
-		if strings.Contains(string(block[1]), text) {
-			return string(block[1])
-		}
-	}
-	t.Fatalf("the guide has no block with %q", text)
-	return ""
+	return guide.Block(t, "load-balancer.md", text)
 }
 
 func haproxy(t *testing.T) settings {
@@ -70,6 +61,8 @@ func nginxDefaults(t *testing.T) settings {
 		"server {\nlisten 8500;\n" + guideBlock(t, "location /konsul/") + "}\n"
 	return settings{name: "nginx-defaults", program: "nginx", text: text, prefix: "/konsul"}
 }
+
+func varnishDefaults() settings { return settings{name: "varnish", program: "varnish"} }
 
 // recommended returns all variants that the guide recommends.
 func recommended(t *testing.T) []settings {
@@ -112,9 +105,14 @@ func (s settings) start(t *testing.T, nodes ...string) *proxy {
 		pairs = append(pairs, fmt.Sprintf("10.0.0.%d:8500", i+1), nodes[i%len(nodes)])
 	}
 	text := strings.NewReplacer(pairs...).Replace(s.text)
-	if s.program == "haproxy" {
+	switch s.program {
+	case "haproxy":
 		start(t, nil, "/usr/sbin/haproxy", "-db", "-f", writeFile(t, text))
-	} else {
+	case "varnish":
+		// -b selects the built-in rules and one backend. Varnish compiles the rules with gcc.
+		startParent(t, nil, "/usr/sbin/varnishd", "-F", "-j", "none", "-T", "none", "-n", t.TempDir(),
+			"-a", p.address, "-b", nodes[0])
+	default:
 		frame := strings.ReplaceAll(nginxFrame, "DIR", t.TempDir())
 		start(t, nil, "/usr/sbin/nginx", "-e", "stderr", "-c", writeFile(t, fmt.Sprintf(frame, text)))
 	}
