@@ -37,7 +37,9 @@ const pullHelp = "Write each key below PREFIX to a file in DIR. This is the inve
 	"reports errors and keeps trying.\n\n" +
 	"--exec runs a shell command after files have changed, when all of them are\n" +
 	"written. The command does not get the variables with the token. If it fails,\n" +
-	"--watch or the next pull runs it again.\n\n" +
+	"--watch or the next pull runs it again. The files stay, even if they are broken.\n" +
+	"So pull the configuration of a server into a staging directory, and let the\n" +
+	"command check and install it.\n\n" +
 	"--prune deletes the files that have no key, except for names that start with a\n" +
 	"dot. It keeps a file if the token may not read its key, or if the file is from\n" +
 	"another cluster or prefix. On a terminal, the first pull into a directory that\n" +
@@ -53,7 +55,7 @@ func kvPull(f *kvFlags) *cobra.Command {
 		Short: "Copy a prefix to a directory, once or continuously",
 		Long:  pullHelp,
 		Example: "  konsul kv pull --prefix app/ config/\n" +
-			"  konsul kv pull --prefix nginx/ /etc/nginx/conf.d --watch --prune --exec 'nginx -s reload'",
+			"  konsul kv pull --prefix nginx/ staging/ --watch --prune --exec ./check-and-install",
 		Args: args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := p.complete(cmd, args[0]); err != nil {
