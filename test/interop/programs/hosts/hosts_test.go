@@ -1,6 +1,7 @@
 // Package hosts runs clustered programs that were written for Consul, each member on a host of its
 // own with a host agent: `.ci/run programs`. It needs root and Debian's iproute2, iptables,
-// util-linux, curl, bind9-dnsutils, rabbitmq-server, patroni, postgresql and python3-consul2.
+// util-linux, curl, bind9-dnsutils, rabbitmq-server, patroni, postgresql, python3-consul2 and
+// prometheus.
 package hosts
 
 import (
