@@ -180,7 +180,7 @@ var paramHints = map[string]string{
 	"keys":       inList,
 	"stale":      "; a stale read has consistency=stale",
 	"consistent": "; reads are linearizable unless they have consistency=stale",
-	"message":    "; only a write of keys takes a message, and in POST /bulk only a txn does",
+	"message":    "; remove it: only a write of keys takes a message, and in POST /bulk only a txn does",
 	"passing":    "; healthy services have healthy=true",
 	"wait":       "; only a blocking read (index=N), a watch and an acquisition (acquire=SESSION) wait",
 }

@@ -116,7 +116,7 @@ func continueAt(index uint64) ReadOption {
 
 func (c *Client) page(ctx context.Context, o ListOptions, values bool, options []ReadOption) (Page, error) {
 	if values && o.Separator != "" {
-		return Page{}, apicall.BadRequest("a separator is for lists of keys, without values")
+		return Page{}, apicall.BadRequest("remove the separator, or list the keys without their values")
 	}
 	var page Page
 	req := &request{Method: http.MethodGet, Path: "/kv"}

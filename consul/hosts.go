@@ -104,7 +104,8 @@ func (h hostHandlers) change(r *api.Request) error {
 	var err error
 	switch {
 	case given != 1:
-		return apierror.BadRequest("a change has exactly one of instance, check, remove_instance and remove_check")
+		return apierror.BadRequest("set exactly one of instance, check, remove_instance and remove_check " +
+			"in each change")
 	case in.Instance != nil:
 		change.Instance = new(record.Service)
 		err = decodeRecord(in.Instance, change.Instance)

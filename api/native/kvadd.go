@@ -30,7 +30,7 @@ func readAddition(r *api.Request) (a kv.Addition, err error) {
 		return a, err
 	}
 	if !isEmpty { // a cas or a ttl in it would be ignored
-		return a, apierror.BadRequest("this request takes no body: send POST /add?key=KEY&delta=N")
+		return a, apierror.BadRequest("remove the body, and send POST /add?key=KEY&delta=N")
 	}
 	key, _ := r.Query.Text("key")
 	a.Key = []byte(key)

@@ -55,7 +55,7 @@ func readBulk(r *api.Request) ([]wire.BulkOp, error) {
 	// With the header, net/http and host agents repeat a request by themselves. The client would
 	// then trust the refusal of a write that the first attempt has applied.
 	if r.HTTP().Header["Idempotency-Key"] != nil {
-		return nil, apierror.BadRequest("this request takes no Idempotency-Key: put idempotency_key into its body")
+		return nil, apierror.BadRequest("remove the Idempotency-Key header, and put idempotency_key into the body")
 	}
 	in, err := readOperations(r, new(kvproto.Bulk), bulkFromProtobuf)
 	if err != nil {
@@ -71,7 +71,7 @@ func readBulk(r *api.Request) ([]wire.BulkOp, error) {
 			return nil, apierror.BadRequest("ops[%d]: op must be get, set, delete, add or txn", i)
 		}
 		if (name == "txn") != (in.Ops[i].Txn != nil) {
-			return nil, apierror.BadRequest("ops[%d]: the op txn needs the field txn, and no other op takes it", i)
+			return nil, apierror.BadRequest("ops[%d]: set the field txn if op is txn, and remove it otherwise", i)
 		}
 		if reads != (name == "get") {
 			return nil, apierror.BadRequest("ops[%d]: gets and writes cannot share a request: "+
@@ -123,7 +123,7 @@ func hasWriteFields(in *wire.Op) bool {
 
 func decodeGet(in *wire.BulkOp) (key []byte, err error) {
 	if hasWriteFields(&in.Op) || in.IdempotencyKey != nil {
-		return nil, apierror.BadRequest("a get takes only key and key_encoding")
+		return nil, apierror.BadRequest("remove all fields from the get except op, key and key_encoding")
 	}
 	return decodeKey(in.EncodedKey)
 }
@@ -140,7 +140,7 @@ func (w *bulkWrite) decode(in *wire.BulkOp) (err error) {
 	case in.Txn == nil:
 		w.Op, err = decodeOp(&in.Op)
 	case in.Key != nil || in.KeyEncoding != "" || hasWriteFields(&in.Op):
-		err = apierror.BadRequest("a txn takes only txn and idempotency_key")
+		err = apierror.BadRequest("remove all fields from the txn except op, txn and idempotency_key")
 	default:
 		w.Txn, err = decodeTxn(in.Txn)
 	}

@@ -160,7 +160,7 @@ func (h sessionHandlers) view(r *api.Request) (service.View, error) {
 		return nil, err
 	}
 	if o.Wait > 0 {
-		return nil, apierror.BadRequest("parameter index is not for this endpoint")
+		return nil, apierror.BadRequest("remove the parameter index: this request cannot wait for a change")
 	}
 	v, _, err := h.svc.Read(r.Context(), r.Caller(), o)
 	return v, err

@@ -351,7 +351,7 @@ func setHostCheck(e *edit.Edit, n *record.Node, check *record.Check) error {
 			others++
 		}
 		if others > MaxHostRecords { // one is the lease
-			return apierror.New("limit_reached", "a host has at most %d checks of its node: deregister some",
+			return apierror.New("limit_reached", "a host may have at most %d checks of its node: deregister some",
 				MaxHostRecords)
 		}
 	}

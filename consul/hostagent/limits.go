@@ -54,7 +54,7 @@ func (u *usage) check(before *usage) error {
 		return nil
 	}
 	return apierror.New("limit_reached",
-		"a host has at most %d instances and checks of its node, with %d bytes: deregister some",
+		"a host may have at most %d instances and checks of its node, with %d bytes: deregister some",
 		catalog.MaxHostRecords, maxDefinitions)
 }
 

@@ -67,7 +67,7 @@ func kindOf(path string, f wire.CheckFields) (record.Check_Kind, error) {
 	}
 	if len(kinds) != 1 {
 		return 0, apierror.BadRequest("%sttl, http, tcp, grpc or passive: "+
-			"a check has exactly one of them, and it is not empty", path)
+			"set exactly one of them, to a value that is not empty", path)
 	}
 	return kinds[0], nil
 }

@@ -34,13 +34,15 @@ type acquisition struct {
 // changes nothing, so it is linearizable at the index of the read.
 func (k *KV) acquire(ctx context.Context, c *request.Caller, p *Put, txn *Txn) (*TxnResult, error) {
 	switch {
-	case p.Queued && (p.CAS.Given || c.IdempotencyKey != ""):
-		return nil, apierror.BadRequest("an acquisition that waits takes neither cas nor an Idempotency-Key; " +
-			"it is safe to repeat without one")
+	case p.Queued && p.CAS.Given:
+		return nil, apierror.BadRequest("remove cas or wait: an acquisition that waits cannot compare the index")
+	case p.Queued && c.IdempotencyKey != "":
+		return nil, apierror.BadRequest("remove the Idempotency-Key header: " +
+			"an acquisition that waits is safe to repeat")
 	case p.Queued && len(p.Value) > maxWaitingValue:
 		return nil, apierror.TooLarge("the value of an acquisition that waits is", maxWaitingValue)
 	case p.KeepValue && (!p.Queued || len(p.Value) > 0 || p.Flags != 0 || p.TTL != 0):
-		return nil, apierror.BadRequest("keep_value needs wait, and takes no value, flags or ttl")
+		return nil, apierror.BadRequest("with keep_value, set wait and remove value, flags and ttl")
 	case p.CAS.Given || c.IdempotencyKey != "": // only the log has the first result of an idempotency key
 		return k.applyTxn(ctx, c, txn)
 	}

@@ -153,7 +153,7 @@ func (s *Sessions) EndLockDelays(
 		return 0, 0, err
 	}
 	if c.IdempotencyKey != "" {
-		return 0, 0, apierror.BadRequest("this request takes no Idempotency-Key: send it without one")
+		return 0, 0, apierror.BadRequest("remove the Idempotency-Key header: this request is safe to repeat")
 	}
 	res, err := request.Apply(ctx, s.registry.backend, c, &command.LockDelayEnd{Key: key, Prefix: prefix})
 	return res.GetCount(), res.GetIndex(), err

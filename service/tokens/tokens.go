@@ -149,7 +149,7 @@ func (t *Tokens) applyWithSecret(
 	ctx context.Context, c *request.Caller, change *command.Acl,
 ) (secret string, index uint64, err error) {
 	if c.IdempotencyKey != "" {
-		return "", 0, apierror.BadRequest("a secret is shown once, so this request has no Idempotency-Key: " +
+		return "", 0, apierror.BadRequest("remove the Idempotency-Key header, because a secret is shown only once; " +
 			"if the response is lost, delete the token and create another one")
 	}
 	if change.Sha256 == nil {

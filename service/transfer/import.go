@@ -36,8 +36,8 @@ func (o *ImportOptions) check(c *request.Caller) error {
 	case !slices.Contains([]wire.Conflict{wire.Overwrite, wire.Skip, wire.FailOnConflict}, o.OnConflict):
 		return apierror.BadRequest("on_conflict must be overwrite, skip or fail")
 	case c.IdempotencyKey != "":
-		return apierror.BadRequest("an import has no Idempotency-Key, because it is many writes; " +
-			"it may be repeated without one")
+		return apierror.BadRequest("remove the Idempotency-Key header: an import takes several writes, " +
+			"and it is safe to repeat")
 	}
 	return apierror.CheckPrefix("prefix", o.Prefix)
 }

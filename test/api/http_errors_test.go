@@ -18,6 +18,36 @@ import (
 	"github.com/neogan74/konsul/service/apierror"
 )
 
+// A rule such as "this request has no body" reads as the opposite of what the caller has sent.
+func TestARefusalSaysWhatToRemove(t *testing.T) {
+	t.Parallel()
+	s, _ := apitest.StartLocal(t)
+	index := s.Put("/kv/a", "1").Want(200).Index()
+	session := s.Post("/sessions", `{"ttl":"1h"}`).String("id")
+	refused := func(want string, a *apitest.Response) {
+		t.Helper()
+		if text := a.Want(400, "bad_request").String("error"); !strings.Contains(text, want) {
+			t.Errorf("the error %q lacks %q", text, want)
+		}
+	}
+	for _, c := range []struct{ method, target, body string }{
+		{"POST", fmt.Sprint("/undo?index=", index), ""},
+		{"POST", fmt.Sprint("/rollback?all=true&to=", index), ""},
+		{"POST", "/apply?prefix=a/", `{"items":{"a/b":"1"}}`},
+		{"POST", "/import", `{"kv":{}}`},
+		{"POST", "/bulk", `{"ops":[{"op":"delete","key":"a"}]}`},
+		{"POST", "/acl/bootstrap", ""},
+		{"PUT", "/kv/a?wait=1s&acquire=" + session, ""},
+		{"DELETE", "/lock-delays?key=a", ""},
+	} {
+		refused("remove the Idempotency-Key header", s.Do(c.method, c.target, c.body, "Idempotency-Key", "k"))
+	}
+	refused("remove the body", s.Post("/add?key=a&delta=1", "1"))
+	refused("remove cas", s.Put("/kv/a?cas=1&wait=1s&acquire="+session, ""))
+	refused("remove the parameter index", s.Get("/export?index=1"))
+	refused("remove value, flags and ttl", s.Put("/kv/a?keep_value=true&acquire="+session, "1"))
+}
+
 // TestErrorTable checks the table of docs/reference/http-api.md: for each error of the node the
 // response that a client gets, for writes and reads.
 func TestErrorTable(t *testing.T) {
@@ -271,7 +301,7 @@ func TestBadServicesNameTheField(t *testing.T) {
 			"and has a host",
 		`"checks":[{"tcp":"h"}]`: "checks[0].tcp must be host:port, the port from 1 to 65535",
 		`"checks":[{"tcp":""}]`: `checks[0].ttl, http, tcp, grpc or passive: ` +
-			`a check has exactly one of them, and it is not empty`,
+			`set exactly one of them, to a value that is not empty`,
 		`"checks":[{"tcp":"h:1","interval":10}]`: `malformed JSON: "checks.0.interval": ` +
 			`must be a duration such as "30s", and not negative`,
 	} {

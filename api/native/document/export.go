@@ -22,7 +22,7 @@ func (h handlers) exportData(r *api.Request) error {
 		return err
 	}
 	if o.Wait > 0 {
-		return apierror.BadRequest("parameter index is not for this endpoint")
+		return apierror.BadRequest("remove the parameter index: this request cannot wait for a change")
 	}
 	prefix, _ := r.Query.Text("prefix")
 	if err := r.Query.Done(); err != nil {

@@ -317,7 +317,7 @@ func TestParseRefusesNamesThatMatchNothing(t *testing.T) {
 		`{"keys":{"a/b*/c/":"deny"}}`:       `use "prefix:a/b"`,
 		`{"keys":{"a?":"deny"}}`:            `use "prefix:a"`,
 		`{"services":{"web-*":"deny"}}`:     `use "prefix:web-" for all services with that prefix, or "key:web-*"`,
-		`{"services":{"web/":"deny"}}`:      "no slash",
+		`{"services":{"web/":"deny"}}`:      "may not contain a slash",
 		`{"keys":{"prefix:db-*":"deny"}}`:   `use "prefix:db-"`,
 		`{"keys":{"key:secret/*":"deny"}}`:  "",
 		`{"services":{"key:web-*":"deny"}}`: "",

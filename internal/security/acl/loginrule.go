@@ -51,7 +51,7 @@ func ParseLoginRule(text string) (*LoginRule, error) {
 	case r.Audience == "":
 		return nil, errors.New(`audience is missing: set it to the claim "aud" of the JWTs`)
 	case strings.Contains(r.Issuer+r.Audience, "*"):
-		return nil, errors.New("issuer and audience have no wildcards: write each in full, without *")
+		return nil, errors.New("wildcards are not supported: write issuer and audience in full, without *")
 	case len(r.Claims) == 0:
 		return nil, errors.New(`claims are missing: ` +
 			`require at least one, such as "sub", or every user of the issuer could log in`)

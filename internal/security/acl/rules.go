@@ -227,15 +227,16 @@ func CheckName(r Resource, text string) error {
 	wildcard := strings.IndexAny(text, "*?")
 	switch {
 	case r.inCatalog() && strings.Contains(text, "/"):
-		return fmt.Errorf(`the names of %s have no slash: `+
+		return fmt.Errorf(`the names of %s may not contain a slash: `+
 			`write one name, "prefix:" and the start of several, or "" for all`, r)
 	case strings.HasPrefix(text, prefixMark) && strings.HasSuffix(text, "*"):
-		return fmt.Errorf("rules have no wildcards: use %q for all %s with that prefix",
+		return fmt.Errorf("wildcards are not supported: use %q for all %s with that prefix",
 			strings.TrimRight(text, "*"), r)
 	case wildcard < 0 || isMarked(text):
 		return nil
 	}
-	return fmt.Errorf("rules have no wildcards: use %q for all %s with that prefix, or %q for exactly this name",
+	return fmt.Errorf("wildcards are not supported: "+
+		"use %q for all %s with that prefix, or %q for exactly this name",
 		Prefix(text[:wildcard]), r, Exact(text))
 }
 

@@ -82,7 +82,7 @@ func tlsCert() *cobra.Command {
 				}
 			}
 			if forClient && len(names) > 1 {
-				return usage(cmd, "--client takes exactly one name")
+				return usage(cmd, "give only one name with --client")
 			}
 			if days < 1 {
 				return usage(cmd, "--days %d: it must be at least 1", days)
