@@ -100,11 +100,17 @@ func (c *call) urlOf(p wire.Peer) string {
 
 func problems(s wire.Status, h wire.Health, members []member) (all []problem) {
 	stalled := slices.ContainsFunc(s.Peers, func(p wire.Peer) bool { return p.ID == s.NodeID && p.Stalled })
+	led := slices.ContainsFunc(s.Peers, func(p wire.Peer) bool { return p.ID != s.NodeID && p.Healthy })
 	switch {
 	case stalled: // it cannot store a new term, so it may not know the current leader
 		all = append(all, problem{
 			Text: "The disk of this node hangs or fails, so this page may be out of date. " +
 				"Check the disk, and use the other nodes.",
+		})
+	case s.LeaderID == "" && led:
+		all = append(all, problem{
+			Text: "This node knows no leader, but another node does, so this page may be out of date. " +
+				"Use the other nodes. If this lasts, check the network to this node's Raft port.",
 		})
 	case s.LeaderID == "":
 		all = append(all, problem{

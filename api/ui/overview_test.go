@@ -102,3 +102,17 @@ func TestTheOverviewNamesAHungDisk(t *testing.T) {
 	assert.Contains(t, page, "not a majority")
 	assert.NotContains(t, page, "The next failure")
 }
+
+func TestTheOverviewDeniesNoLeaderThatAnotherNodeKnows(t *testing.T) {
+	members := apitest.SomeCluster()
+	members.StatusFunc = func() wire.Status {
+		peers := []wire.Peer{{ID: "n1", Voter: true}, {ID: "n2", Voter: true, Healthy: true}}
+		return wire.Status{NodeID: "n1", Peers: peers}
+	}
+	console := func(s *service.Service) api.Frontend { return New(s).Frontend() }
+	s := apitest.Start(t, apitest.Config{Frontends: []apitest.Frontend{console}}, apitest.NewLocal(t), members)
+	page := string(s.Get("/ui/").Want(200).Body)
+	assert.Contains(t, page, "This node knows no leader, but another node does")
+	assert.NotContains(t, page, "There is no leader")
+	assert.NotContains(t, page, "cluster recover")
+}

@@ -66,7 +66,8 @@ func clusterStatus(f *kvFlags) *cobra.Command {
 					why = Reason(err)
 				}
 				out := cmd.OutOrStdout()
-				return errors.Join(printStatus(out, status, why), left.print(out), backupFailure(status))
+				err = printStatus(out, status, leaderCell(status, left), why)
+				return errors.Join(err, left.print(out), backupFailure(status))
 			})
 		},
 	}
@@ -100,12 +101,20 @@ func backupRows(b *client.BackupStatus) [][]string {
 // stateRemoved is the state of a removed node.
 const stateRemoved = "removed"
 
-// printStatus prints s. why is the reason if the node does not serve requests.
-func printStatus(out io.Writer, s client.Status, why string) error {
-	leader := "none"
-	if s.LeaderID != "" {
-		leader = memberLabel(s, s.LeaderID) + " (" + s.LeaderAddr + ")"
+// leaderCell describes the leader. A status is the view of one node, so the cluster may have a
+// leader that the status lacks: the node may have just started, or may be cut off.
+func leaderCell(s client.Status, left survivors) string {
+	switch {
+	case s.LeaderID != "":
+		return memberLabel(s, s.LeaderID) + " (" + s.LeaderAddr + ")"
+	case left.led != "":
+		return "unknown to this node"
 	}
+	return "none"
+}
+
+// printStatus prints s. why is the reason if the node does not serve requests.
+func printStatus(out io.Writer, s client.Status, leader, why string) error {
 	rows := [][]string{
 		{"cluster", s.ClusterID},
 		{"node", memberLabel(s, s.NodeID) + " (" + s.State + ")"},

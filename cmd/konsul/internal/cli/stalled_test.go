@@ -16,8 +16,8 @@ func TestTheStatusOfAStalledNodeNamesItsDisk(t *testing.T) {
 		{ID: "n3", Voter: true, LastLogIndex: 7, Healthy: true},
 	}}
 	var out strings.Builder
-	require.NoError(t, printStatus(&out, status, ""))
 	left := compareLogs([]client.Status{status})
+	require.NoError(t, printStatus(&out, status, leaderCell(status, left), ""))
 	require.NoError(t, left.print(&out))
 	require.Regexp(t, `n1 .* disk hangs `, out.String())
 	require.Contains(t, out.String(), "n1: its disk hangs or fails; check that disk, and use the other nodes")

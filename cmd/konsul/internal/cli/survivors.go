@@ -21,7 +21,7 @@ type survivors struct {
 	nodes []client.Peer
 	// voters is the number of voters; responding is how many of them are in nodes.
 	voters, responding int
-	// led is the id of a node that has contact with a leader; "" = none.
+	// led is the id of another node that has contact with a leader; "" = none.
 	led string
 }
 
@@ -65,7 +65,7 @@ func compareLogs(all []client.Status) (out survivors) {
 		if cmp.Or(byTerm, byIndex) > 0 {
 			newest = s
 		}
-		out.add(s.Peers)
+		out.add(s.Peers, all[0].NodeID)
 	}
 	slices.SortFunc(out.nodes, func(a, b client.Peer) int {
 		return cmp.Or(
@@ -85,9 +85,10 @@ func compareLogs(all []client.Status) (out survivors) {
 	return out
 }
 
-func (s *survivors) add(peers []client.Peer) {
+// add records the members of one status. own is the node whose status the command prints.
+func (s *survivors) add(peers []client.Peer, own string) {
 	for _, p := range peers {
-		if p.Healthy {
+		if p.Healthy && p.ID != own {
 			s.led = p.ID
 		}
 		if p.LastLogIndex > 0 && !s.has(p.ID) {
@@ -113,7 +114,8 @@ func (s *survivors) print(out io.Writer) (err error) {
 	switch {
 	case len(s.nodes) == 0:
 	case s.led != "":
-		_, err = fmt.Fprintf(out, "\nNode %s has contact with a leader, so the cluster needs no recovery.\n", s.led)
+		_, err = fmt.Fprintf(out, "\nNode %s has contact with a leader, so the cluster needs no recovery. "+
+			"If this node does not find the leader soon, check its disk and the network to its Raft port.\n", s.led)
 	case s.recoverFrom() == "":
 		_, err = fmt.Fprintf(out, "\n%d of %d voters respond, so the cluster needs no recovery. "+
 			"If they elect no leader, check their disks and the network between their Raft ports.\n",

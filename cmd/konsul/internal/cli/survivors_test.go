@@ -61,3 +61,26 @@ func TestStatusNamesTheNodeToRecoverFrom(t *testing.T) {
 		})
 	}
 }
+
+// A node that has just started reaches the other members before the leader reaches it.
+func TestStatusDeniesNoLeaderThatAnotherNodeKnows(t *testing.T) {
+	status := func(ownIsHealthy, otherIsHealthy bool) string {
+		body, err := json.Marshal(client.Status{NodeID: "a", HasState: true, LastLogIndex: 5, Peers: []client.Peer{
+			{ID: "a", Voter: true, LastLogIndex: 5, Healthy: ownIsHealthy},
+			{ID: "b", Voter: true, LastLogIndex: 5, Healthy: otherIsHealthy},
+		}})
+		require.NoError(t, err)
+		node := newNode(t, map[string]string{"GET /cluster/status": "200 " + string(body)})
+		return run(t, "", "cluster", "status", "--http-addr", node.URL).stdout
+	}
+	out := status(false, true)
+	require.Regexp(t, `leader +unknown to this node\n`, out)
+	require.Contains(t, out, "Node b has contact with a leader")
+
+	// The node may find a leader after it has described itself.
+	for _, ownIsHealthy := range []bool{false, true} {
+		out = status(ownIsHealthy, false)
+		require.Regexp(t, `leader +none\n`, out)
+		require.NotContains(t, out, "has contact with a leader")
+	}
+}
