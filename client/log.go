@@ -26,6 +26,7 @@ type LogOptions struct {
 	// Group makes Limit count indexes, and returns only the first five keys of each.
 	Group bool
 	// Condense hides noise, the repeated writes of programs; see Log.Noise. It implies Group.
+	// With Prefix, Key or Author, a page still begins with the newest change that they select.
 	Condense bool
 }
 

@@ -284,7 +284,9 @@ paths:
           schema: {type: boolean}
         - name: condense
           in: query
-          description: Group the list, and hide noise, which is the repeated writes of programs.
+          description: |
+            Group the list, and hide noise, which is the repeated writes of programs.
+            With `prefix`, `key` or `author`, a page still begins with the newest change that they select.
           schema: {type: boolean}
         - name: since
           in: query

@@ -267,8 +267,9 @@ func TestActivityFiltersByAuthor(t *testing.T) {
 	s, l, _ := serve(t, apitest.Config{Service: service.Config{ACL: true}})
 	secret, name := l.Token(t, `{"keys":{"":"write"}}`, 0)
 	other, _ := l.Token(t, `{"keys":{"":"write"}}`, 0)
-	setKeys(s, secret, "v", "mine")
-	setKeys(s, secret, "v", "mine")
+	for range 3 { // the second write is hidden, and the third is shown as the newest
+		setKeys(s, secret, "v", "mine")
+	}
 	setKeys(s, other, "v", "theirs")
 	page := source(s, "/ui/activity?author="+name, "Cookie", cookieFor(t, s, secret))
 	require.Contains(t, page, "key=mine")

@@ -150,6 +150,56 @@ func TestTheLogNamesNoiseOnlyIfItHidesSome(t *testing.T) {
 	require.NotContains(t, exits(t, "kv log", 0, ""), "are hidden")
 }
 
+func TestAFilterShowsItsNewestChange(t *testing.T) {
+	n := startSmallHistory(t)
+	quiet := n.set("1", "app/db")
+	n.flood(30, busyKey)
+	newest := n.local.Published()
+	author := n.Get("/kv/app/busy", n.header...).String("author")
+	n.useToken(`{"keys":{"":"write"}}`)
+	n.flood(30, func(int) string { return "other/busy" })
+
+	indexes := func(pattern, text string) (found []string) {
+		for _, match := range regexp.MustCompile(pattern).FindAllStringSubmatch(text, -1) {
+			found = append(found, match[1])
+		}
+		return found
+	}
+	list := func(all ...uint64) []string { return strings.Fields(strings.Trim(fmt.Sprint(all), "[]")) }
+	const inLog, inAPI, inConsole = `(?m)^change (\d+)`, `"index":(\d+)`, `id="change-(\d+)"`
+	since := fmt.Sprint(quiet - 1)
+	for _, c := range []struct {
+		args, query string
+		want        []string
+	}{
+		{"", "", list(quiet)},
+		{"app/", "prefix=app/", list(newest, quiet)},
+		{"app/busy", "prefix=app/busy", list(newest)},
+		{"--author " + author, "author=" + author, list(newest, quiet)},
+		{fmt.Sprint("app/ --at ", newest-1), fmt.Sprint("prefix=app/&after=", newest), list(newest-1, quiet)},
+	} {
+		log := exits(t, "kv log --since "+since+" "+c.args, 0, " in app/")
+		require.Equal(t, c.want, indexes(inLog, log), c.args)
+		require.Equal(t, c.want, indexes(inAPI, n.read(200, "/changes?condense=true&since=", since, "&", c.query)))
+		require.Equal(t, c.want, indexes(inConsole, n.read(200, "/ui/activity?", c.query))[:len(c.want)], c.query)
+	}
+	require.Equal(t, list(newest), indexes(inAPI, n.read(200, "/changes?condense=true&key=app/busy&since=", since)))
+	require.Equal(t, list(newest), indexes(inLog, exits(t, "kv log app/ -n 1", 0, "continue with --at")))
+
+	// The only noise is shown, so the log has no note about it.
+	log := exits(t, fmt.Sprint("kv log app/ --since ", newest-1), 0, "updated app/busy")
+	require.NotContains(t, log, "are hidden")
+}
+
+func TestTheNoiseOfTheNewestChangeDisplacesNoQuietKey(t *testing.T) {
+	n := startSmallHistory(t)
+	keys := []string{"app/1", "app/2", "app/3", "app/4", "app/5", "app/6"}
+	n.set("same", keys...)
+	index := n.set("same", append(keys, "app/7")...)
+	log := exits(t, fmt.Sprint("kv log app/ --since ", index-1), 0, "created app/7")
+	require.NotContains(t, log, "app/1")
+}
+
 func TestLocksAndAdditionsHideNoChangeOfASetting(t *testing.T) {
 	n := startSmallHistory(t)
 	n.set("10", "app/db", "app/pool", "app/cert")

@@ -49,7 +49,8 @@ type LogOptions struct {
 	// PerIndex, unless it is 0, groups the log: Limit counts indexes, and the page has at most this
 	// many entries of each. See LogEntry.Omitted.
 	PerIndex int
-	// HideNoise omits the repeated writes of programs, as package noise defines them.
+	// HideNoise omits the repeated writes of programs, as package noise defines them. With Prefix
+	// or Author, a page still begins with the newest change that they select. It needs PerIndex.
 	HideNoise bool
 }
 
@@ -152,10 +153,10 @@ func (k *KV) Log(ctx context.Context, c *request.Caller, read request.ReadOption
 	}
 	page := newLogPage(o, sinceTime)
 	scan := history.LogOptions{Prefix: o.Prefix, Exact: o.Exact, Since: since, After: after}
-	if o.HideNoise {
-		scan.Noise = page.addNoise
-	}
-	result, err := k.scanLog(ctx, c, v, scan, page.add)
+	scan.PauseAfter = k.backend.Config().ReadTimeout / 3
+	result, err := page.fill(scan, func(scan history.LogOptions, visit logVisitor) (history.LogResult, error) {
+		return k.scanLog(ctx, c, v, scan, visit)
+	})
 	if err != nil {
 		return Log{}, err
 	}
@@ -201,14 +202,11 @@ func resolveSince(v request.View, p wire.Point) (uint64, time.Time, error) {
 // scanLog releases the request's worker slot before it reads, so that long scans do not delay other
 // reads.
 func (k *KV) scanLog(
-	ctx context.Context, c *request.Caller, v request.View,
-	o history.LogOptions, visit func(history.LogEntry) bool,
+	ctx context.Context, c *request.Caller, v request.View, o history.LogOptions, visit logVisitor,
 ) (history.LogResult, error) {
 	c.Ticket().ReleaseWorker()
-	timeout := k.backend.Config().ReadTimeout
-	ctx, cancel := context.WithTimeout(fair.NewContext(ctx, c.Tenant()), timeout)
+	ctx, cancel := context.WithTimeout(fair.NewContext(ctx, c.Tenant()), k.backend.Config().ReadTimeout)
 	defer cancel()
-	o.PauseAfter = timeout / 3
 	result, err := v.Log(ctx, o, visit)
 	if errors.Is(err, context.DeadlineExceeded) {
 		return result, apierror.Overloaded("the search for changes took too long: " +

@@ -34,6 +34,64 @@ func newLogPage(o LogOptions, since time.Time) *logPage {
 	return &logPage{LogOptions: o, since: since, noise: noiseSummary{o.Prefix, map[sourceID]*noiseSource{}}}
 }
 
+// logVisitor takes the next entry of a scan, and reports whether the scan continues.
+type logVisitor = func(history.LogEntry) bool
+
+// logScanner runs one scan. All scans of a page read the same state.
+type logScanner func(history.LogOptions, logVisitor) (history.LogResult, error)
+
+// fill adds the changes that o selects to the empty page.
+func (p *logPage) fill(o history.LogOptions, scan logScanner) (history.LogResult, error) {
+	if !p.HideNoise {
+		return scan(o, p.add)
+	}
+	// A caller who names an author or a prefix must see when it has last been active.
+	if p.Author != "" || len(p.Prefix) > 0 {
+		result, err := p.beginWithNewest(o, scan)
+		switch {
+		case err != nil:
+			return result, err
+		case len(p.entries) > 0:
+			o.After = history.LogPosition{Index: p.entries[0].Index}
+		case result.PausedAt > 0:
+			o.After = history.LogPosition{Index: result.PausedAt}
+		default: // nothing matches
+			return result, nil
+		}
+	}
+	o.Noise = p.addNoise
+	return scan(o, p.add)
+}
+
+// beginWithNewest adds the newest change to the empty page, even if it is noise. A change that is
+// only partly noise keeps its quiet keys: if a job writes 100 settings and changes one, the other
+// 99 must not displace it.
+//
+// The history has no index of authors, so the search reads the noise of all others. It pauses
+// early, or millions of such changes would keep the author's quiet ones off the page.
+func (p *logPage) beginWithNewest(o history.LogOptions, scan logScanner) (history.LogResult, error) {
+	o.PauseAfter /= 3
+	result, err := scan(o, func(e history.LogEntry) bool {
+		isOlder := len(p.entries) > 0 && e.Index < p.entries[0].Index
+		return !isOlder && p.add(e)
+	})
+	if err != nil || len(p.entries) == 0 {
+		return result, err
+	}
+	index := p.entries[0].Index
+	quiet := newLogPage(p.LogOptions, p.since)
+	o.Since = index - 1
+	o.Noise = quiet.addNoise
+	if o.After.Index != index { // otherwise the page begins within this change
+		o.After = history.LogPosition{Index: index + 1}
+	}
+	result, err = scan(o, quiet.add)
+	if len(quiet.entries) > 0 {
+		*p = *quiet
+	}
+	return result, err
+}
+
 // add takes the next entry of the scan, and reports whether the page needs more.
 func (p *logPage) add(found history.LogEntry) bool {
 	e := logEntryOf(found)

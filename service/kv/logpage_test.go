@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/internal/persistence/history"
 )
 
 func TestANameSelectsItsUnverifiedForm(t *testing.T) {
@@ -15,4 +16,20 @@ func TestANameSelectsItsUnverifiedForm(t *testing.T) {
 	for author, want := range map[string]bool{"alice": true, stated: true, "alice2": false, "": false} {
 		require.Equal(t, want, p.selects(author), author)
 	}
+}
+
+func TestTheNoiseOfOthersKeepsNoQuietChangeOffAPage(t *testing.T) {
+	page := newLogPage(LogOptions{Author: "alice", HideNoise: true, PerIndex: KeysPerChange}, time.Time{})
+	scan := func(o history.LogOptions, visit logVisitor) (history.LogResult, error) {
+		if o.Noise == nil { // there is too much noise to read
+			return history.LogResult{PausedAt: 900}, nil
+		}
+		require.EqualValues(t, 900, o.After.Index)
+		visit(history.LogEntry{LogPosition: history.LogPosition{Index: 7, Key: []byte("a")}, Author: "alice"})
+		return history.LogResult{}, nil
+	}
+	result, err := page.fill(history.LogOptions{}, scan)
+	require.NoError(t, err)
+	require.Zero(t, result.PausedAt)
+	require.Len(t, page.entries, 1)
 }

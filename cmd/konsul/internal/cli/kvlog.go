@@ -34,7 +34,8 @@ func kvLog(kv *kvFlags) *cobra.Command {
 			"the writer's KONSUL_AUTHOR or user name, marked as unverified.\n\n" +
 			"Like the console, the log hides noise: writes that change nothing, and those of\n" +
 			"an author who keeps changing a key or a folder. A note at the end names these\n" +
-			"authors and folders. With --all or --key the log hides nothing.\n\n" +
+			"authors and folders. With PREFIX or --author, the log begins with the newest\n" +
+			"change that matches, even if it is noise. With --all or --key it hides nothing.\n\n" +
 			"Busy keys lose their past first, so the command says up to which index changes\n" +
 			"may be missing. For the time before the node's history begins, it shows at most\n" +
 			"the last write of each key.",
