@@ -118,10 +118,10 @@ func (b Backups) Download(ctx context.Context, w io.Writer, o BackupOptions) err
 	return err
 }
 
-// RestoreFrom replaces the cluster's data by the complete backup in r. It tries another address
-// only as long as nothing of r was read. The error is ErrOutcomeUnknown if the restore may have
-// taken effect. The client's Timeout bounds each wait while data is sent; only the context bounds
-// the restore that follows.
+// RestoreFrom replaces the cluster's data by the complete backup in r. It only retries as long as
+// nothing of r was read. The error is ErrOutcomeUnknown if the restore may have taken effect. The
+// client's Timeout bounds each wait while data is sent; only the context bounds the restore that
+// follows.
 func (b Backups) RestoreFrom(ctx context.Context, r io.Reader, o RestoreOptions) (RestoreResult, error) {
 	var result RestoreResult
 	req := &request{

@@ -49,7 +49,8 @@ type Config struct {
 	// or invalid, the last authorities stay.
 	CAFile string
 	// HTTPClient sends the requests; it excludes TLS and CAFile. Redirects are never followed.
-	// Default: a new one with keep-alive connections.
+	// Its transport needs an ExpectContinueTimeout, or a refused upload is not retried. Default: a
+	// new one with keep-alive connections.
 	HTTPClient *http.Client
 	// Timeout bounds one attempt of a request; a blocking read gets its wait on top.
 	// Default: DefaultTimeout; negative = only the context bounds it.
@@ -57,6 +58,9 @@ type Config struct {
 	// RetryTimeout bounds the retries of a call after its first failure. Default:
 	// DefaultRetryTimeout; negative = no retries.
 	RetryTimeout time.Duration
+	// OverloadTimeout, if it is longer, replaces RetryTimeout for a call that gets ErrOverloaded.
+	// A program can thus wait for a busy cluster, and still give up soon on one without a leader.
+	OverloadTimeout time.Duration
 	// FailFast makes a call return an error as soon as no address accepts a connection.
 	FailFast bool
 	// AutoIdempotency gives every write that has no idempotency key a random one, so that a write

@@ -66,7 +66,8 @@
 // so the client retries such a write, too.
 //
 // Retries end with the context, after Config.RetryTimeout or, with Config.FailFast, as soon as no
-// address accepts a connection. The client respects the server's Retry-After.
+// address accepts a connection. The client respects the server's Retry-After. After ErrOverloaded
+// it waits up to half as long again, so that many clients do not return at the same time.
 //
 // # Batching
 //

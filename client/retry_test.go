@@ -314,7 +314,7 @@ func TestRetryAfterIsWaitedForWithinTheBudget(t *testing.T) {
 		if _, err := to(t, d).Put(testkit.Context(t), "k", nil); err != nil {
 			t.Fatal(err)
 		}
-		if waited := time.Since(begin); waited != time.Second {
+		if waited := time.Since(begin); waited < time.Second || waited > 1500*time.Millisecond {
 			t.Errorf("waited %v", waited)
 		}
 		d = newDouble(t, later("3600"))

@@ -57,8 +57,8 @@ func (b Backups) Export(ctx context.Context, w io.Writer, o ExportOptions, optio
 }
 
 // Import imports a document of Export, of any length, from r. It is not atomic: the result says how
-// much was imported, even if there is an error. It only retries as long as nothing of r was read;
-// with Overwrite the caller may repeat it.
+// much was imported, even if there is an error. It only retries as long as nothing of r was read,
+// as when a busy node refuses it. With Overwrite the caller may repeat it.
 //
 // The client's Timeout bounds each wait while data is sent, and the wait for the response.
 func (b Backups) Import(ctx context.Context, r io.Reader, o ImportOptions) (ImportResult, error) {

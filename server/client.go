@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/client/apicall"
 	"github.com/neogan74/konsul/server/config"
 )
 
@@ -43,11 +44,12 @@ func (s *Server) newClient(token string) (*client.Client, error) {
 		Token:     token,
 		FailFast:  true, // a closed node never starts again
 		HTTPClient: &http.Client{Transport: &http.Transport{
-			DialContext:         dial,
-			DialTLSContext:      dialTLS,
-			MaxIdleConnsPerHost: 256,
-			IdleConnTimeout:     90 * time.Second,
-			DisableCompression:  true,
+			DialContext:           dial,
+			DialTLSContext:        dialTLS,
+			MaxIdleConnsPerHost:   256,
+			IdleConnTimeout:       90 * time.Second,
+			DisableCompression:    true,
+			ExpectContinueTimeout: apicall.ExpectContinueTimeout,
 		}},
 	})
 	if err != nil {

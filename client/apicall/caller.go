@@ -27,6 +27,10 @@ const (
 	DefaultRetryTimeout = 15 * time.Second
 )
 
+// ExpectContinueTimeout is how long an upload waits for a node to accept it. After that time it
+// sends its body anyway, because a proxy may ignore the header Expect.
+const ExpectContinueTimeout = 5 * time.Second
+
 // Config configures a Caller. client.Config documents the fields. Package client converts one type
 // to the other, so the compiler keeps them equal.
 type Config struct {
@@ -42,6 +46,7 @@ type Config struct {
 	HTTPClient      *http.Client
 	Timeout         time.Duration
 	RetryTimeout    time.Duration
+	OverloadTimeout time.Duration
 	FailFast        bool
 	AutoIdempotency bool
 	DisableBatching bool
@@ -82,6 +87,7 @@ type Caller struct {
 	author          string
 	timeout         time.Duration
 	retryTimeout    time.Duration
+	overloadTimeout time.Duration
 	failFast        bool
 	autoIdempotency bool
 	onRetry         func(error)
@@ -115,6 +121,7 @@ func NewLimited(cfg Config, limits Limits) (*Caller, error) {
 		author:          cfg.Author,
 		timeout:         orDefault(cfg.Timeout, DefaultTimeout),
 		retryTimeout:    orDefault(cfg.RetryTimeout, DefaultRetryTimeout),
+		overloadTimeout: cfg.OverloadTimeout,
 		failFast:        cfg.FailFast,
 		autoIdempotency: cfg.AutoIdempotency,
 		onRetry:         cfg.OnRetry,
@@ -288,14 +295,15 @@ func parseAddress(text, scheme string) (*url.URL, error) {
 // not delay each other.
 func newTransport(secure *tls.Config) *http.Transport {
 	return &http.Transport{
-		TLSClientConfig:     secure,
-		Proxy:               http.ProxyFromEnvironment,
-		DialContext:         (&net.Dialer{Timeout: 3 * time.Second, KeepAlive: 30 * time.Second}).DialContext,
-		TLSHandshakeTimeout: 5 * time.Second,
-		MaxIdleConns:        1024,
-		MaxIdleConnsPerHost: 256,
-		IdleConnTimeout:     90 * time.Second,
-		DisableCompression:  true,
+		TLSClientConfig:       secure,
+		Proxy:                 http.ProxyFromEnvironment,
+		DialContext:           (&net.Dialer{Timeout: 3 * time.Second, KeepAlive: 30 * time.Second}).DialContext,
+		TLSHandshakeTimeout:   5 * time.Second,
+		MaxIdleConns:          1024,
+		MaxIdleConnsPerHost:   256,
+		IdleConnTimeout:       90 * time.Second,
+		DisableCompression:    true,
+		ExpectContinueTimeout: ExpectContinueTimeout,
 	}
 }
 

@@ -48,7 +48,9 @@ type attempts struct {
 	inRound      int // addresses that failed in this round
 	refused      int // of those, how many accepted no connection or belong to removed nodes
 	rounds       int
-	unknown      bool // an earlier attempt may have been applied
+	unknown      bool   // an earlier attempt may have been applied
+	overloaded   bool   // an attempt got ErrOverloaded
+	written      uint64 // the sum of Error.Written
 }
 
 // repeat makes attempts until one succeeds, or returns the error of the last one.
@@ -74,6 +76,11 @@ func (a *attempts) prepareRetry(ctx context.Context, failed *Error) (again bool)
 	if errors.Is(failed, ErrOutcomeUnknown) {
 		a.unknown = true
 	}
+	if errors.Is(failed, ErrOverloaded) {
+		a.overloaded = true
+	}
+	a.written += failed.Written
+	failed.Written = a.written
 	wait, again := a.next(ctx, failed)
 	if !again {
 		return false
@@ -99,7 +106,7 @@ func (a *attempts) tryWithToken(ctx context.Context, try func(*endpoint) *Error)
 		if loginErr != nil && !wrotePart {
 			return loginErr
 		}
-		if failed != nil && a.req.token.secret == refused {
+		if failed != nil && (a.req.token.secret == refused || a.req.spent.Load()) {
 			break
 		}
 		begin := time.Now()
@@ -169,6 +176,9 @@ func (a *attempts) next(ctx context.Context, failed *Error) (time.Duration, bool
 	}
 	a.inRound, a.refused = 0, 0
 	wait := max(Backoff(a.rounds), failed.RetryAfter)
+	if errors.Is(failed, ErrOverloaded) { // clients that were refused together must not return together
+		wait += rand.N(failed.RetryAfter/2 + 1)
+	}
 	a.rounds++
 	return wait, a.withinBudget(ctx, wait)
 }
@@ -210,7 +220,11 @@ func (a *attempts) withinBudget(ctx context.Context, wait time.Duration) bool {
 	if deadline, ok := ctx.Deadline(); ok && at.After(deadline) {
 		return false
 	}
-	return at.Sub(a.firstFailure) <= a.caller.retryTimeout
+	budget := a.caller.retryTimeout
+	if a.overloaded && !a.unknown { // the cluster keeps an idempotency key only for a limited time
+		budget = max(budget, a.caller.overloadTimeout)
+	}
+	return at.Sub(a.firstFailure) <= budget
 }
 
 // result returns the error for the caller. If an earlier attempt may have been applied, the outcome

@@ -80,34 +80,18 @@ func (s *sink) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// Upload sends a body of any length and reads the response. It tries another address only as long
-// as nothing of the body was read.
-func (c *Caller) Upload(ctx context.Context, req *Request, body io.Reader) (*Response, error) {
-	current, failed := c.tokens.get(ctx, "")
-	if failed != nil {
-		return nil, failed
-	}
-	req.token = current
-	source := &source{r: body}
-	at := c.firstLive(ctx)
-	for tried := 1; ; tried++ {
-		resp, failed := c.uploadOnce(ctx, at, req, source)
-		if failed == nil {
-			return resp, nil
-		}
-		c.nameProxy(failed, at)
-		switch {
-		case errors.Is(failed, ErrUnauthenticated):
-			_, _ = c.tokens.get(ctx, current.secret) // for the next call; this body is spent
-			return resp, failed
-		case source.touched() || !errors.Is(failed, ErrUnreachable):
-			return resp, failed
-		}
-		at = c.leave(at)
-		if tried >= len(c.endpoints.all()) {
-			return resp, failed
-		}
-	}
+// Upload sends a body of any length and reads the response, which it also returns with an error.
+// It retries only as long as nothing of the body was read. The body waits for the node's
+// "100 Continue", so a node that refuses the request leaves it unread.
+func (c *Caller) Upload(ctx context.Context, req *Request, body io.Reader) (resp *Response, err error) {
+	req.NoTimeout = true // watchIdle bounds an attempt
+	err = c.retry(ctx, req, func(address *endpoint) (failed *Error) {
+		source := &source{r: body}
+		resp, failed = c.uploadOnce(ctx, address, req, source)
+		req.spent.Store(source.finish())
+		return failed
+	})
+	return resp, err
 }
 
 func (c *Caller) uploadOnce(ctx context.Context, address *endpoint, req *Request, body *source) (*Response, *Error) {
@@ -118,6 +102,7 @@ func (c *Caller) uploadOnce(ctx context.Context, address *endpoint, req *Request
 		return nil, BadRequest("building the request: %v", err)
 	}
 	httpReq.Header.Set("Content-Type", req.ContentType)
+	httpReq.Header.Set("Expect", "100-continue")
 	httpReq.Body = io.NopCloser(&movingReader{w: idle, r: body, last: req.NoResponseTimeout})
 	httpReq.ContentLength = -1
 	httpResp, err := c.exchange(address, httpReq)
@@ -133,7 +118,7 @@ func (c *Caller) uploadOnce(ctx context.Context, address *endpoint, req *Request
 				Op:            -1,
 			}
 		}
-		return nil, idle.explain(transportError(attempt, address, req, body.touched(), err))
+		return nil, idle.explain(transportError(attempt, address, req, body.finish(), err))
 	}
 	defer httpResp.Body.Close()
 	text, err := io.ReadAll(io.LimitReader(httpResp.Body, 1<<20))
@@ -150,29 +135,46 @@ func (c *Caller) uploadOnce(ctx context.Context, address *endpoint, req *Request
 	return resp, failed
 }
 
-// source is the body of an upload. It records whether anything was read.
+// source is the body of one attempt of an upload. It records whether anything was read.
 type source struct {
-	mu  sync.Mutex
-	r   io.Reader
-	any bool
-	err error
+	r io.Reader
+
+	mu              sync.Mutex // not held during a read, which may wait for a pipe
+	begun, finished bool
+	err             error
 }
 
 func (s *source) Read(p []byte) (int, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.any = true
+	if !s.begin() {
+		return 0, http.ErrBodyReadAfterClose
+	}
 	n, err := s.r.Read(p)
 	if err != nil && err != io.EOF { // for net/http, an error that wraps io.EOF is a failure
+		s.mu.Lock()
+		defer s.mu.Unlock()
 		s.err = err
 	}
 	return n, err
 }
 
-func (s *source) touched() bool {
+// begin reports whether the attempt may still read.
+func (s *source) begin() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.any
+	if s.finished {
+		return false
+	}
+	s.begun = true
+	return true
+}
+
+// finish reports whether a read has begun, and prevents further ones. net/http may read a body
+// after it has returned the response, which would take bytes away from the next attempt.
+func (s *source) finish() (begun bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.finished = true
+	return s.begun
 }
 
 func (s *source) failure() error {

@@ -17,7 +17,7 @@ import (
 )
 
 // retryTimeout is how long a command retries a request that was not applied. An election takes
-// seconds.
+// seconds. A command waits for an overloaded node until --timeout instead.
 const retryTimeout = 10 * time.Second
 
 // The defaults of --timeout. They are longer than a node's own timeouts; the second is for
@@ -92,6 +92,7 @@ func (c *connection) registerOn(flags *pflag.FlagSet, timeout time.Duration) {
 // precedence.
 func (c *connection) config() (cfg client.Config, err error) {
 	cfg = client.Config{FailFast: true, RetryTimeout: min(retryTimeout, c.timeout), LookupHost: lookupHost}
+	cfg.OverloadTimeout = c.timeout
 	// With an idempotency key a write can be repeated if its node fails. A single address needs
 	// one, too: it may belong to a load balancer, which may repeat a write by itself.
 	cfg.AutoIdempotency = true

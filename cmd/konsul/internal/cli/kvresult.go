@@ -20,7 +20,7 @@ const keepAfterHelp = "keep the writes after this point, as when you repeat an i
 // mayHaveWritten reports whether a command was interrupted, and not refused.
 func mayHaveWritten(err error) bool {
 	failed, ok := errors.AsType[*client.Error](err)
-	return ok && (failed.Written > 0 || failed.Status == 0 || failed.Status >= http.StatusTooManyRequests)
+	return ok && (failed.Written > 0 || failed.Status == 0 || failed.Status >= http.StatusInternalServerError)
 }
 
 // unfinished returns the error of an interrupted command. It has no undo command, because only the
