@@ -74,26 +74,45 @@ func ClusterIDOf(dir string) string {
 }
 
 func (id *Identity) loadNodeID(configured string) error {
-	path := filepath.Join(id.dir, nodeIDFile)
+	kept, err := keptNodeID(id.dir, configured)
+	if err != nil {
+		return err
+	}
+	if kept != "" {
+		id.nodeID = kept
+		return nil
+	}
+	if configured == "" {
+		id.nodeID = NewID()
+	}
+	return statefile.Replace(filepath.Join(id.dir, nodeIDFile), []byte(id.nodeID+"\n"))
+}
+
+// CheckNodeID returns ErrBadConfig if dir belongs to another node than the configured one. It only
+// reads.
+func CheckNodeID(dir, configured string) error {
+	_, err := keptNodeID(dir, configured)
+	return err
+}
+
+// keptNodeID returns the node id in dir, which must match a configured one; "" if dir has none.
+func keptNodeID(dir, configured string) (string, error) {
+	path := filepath.Join(dir, nodeIDFile)
 	b, err := os.ReadFile(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("reading node id: %w", err)
+		return "", fmt.Errorf("reading node id: %w", err)
 	}
 	kept := strings.TrimSpace(string(b))
 	switch {
-	case kept != "" && !ValidNodeID(kept):
-		return fmt.Errorf("%w: %s holds an invalid node id %q", ErrDamaged, path, kept)
-	case kept == "" && configured == "":
-		id.nodeID = NewID()
 	case kept == "":
-	case configured == "" || configured == kept:
-		id.nodeID = kept
-		return nil
-	default:
-		return fmt.Errorf("%w: the configured node id is %q, but %s belongs to node %q: remove the setting, or "+
-			"use another data directory for node %q", ErrBadConfig, configured, id.dir, kept, configured)
+		return "", nil
+	case !ValidNodeID(kept):
+		return "", fmt.Errorf("%w: %s holds an invalid node id %q", ErrDamaged, path, kept)
+	case configured != "" && configured != kept:
+		return "", fmt.Errorf("%w: the configured node id is %q, but %s belongs to node %q: remove the setting, or "+
+			"use another data directory for node %q", ErrBadConfig, configured, dir, kept, configured)
 	}
-	return statefile.Replace(path, []byte(id.nodeID+"\n"))
+	return kept, nil
 }
 
 // ValidNodeID reports whether id is 1 to 128 of A-Z a-z 0-9 . _ -.

@@ -41,32 +41,49 @@ type Directory struct{ secret []byte }
 // Errors: ErrNoKey, ErrWrongKey, ErrNotEncrypted, ErrDamaged, and those of the file system. The
 // caller must hold the directory's lock.
 func OpenDirectory(dir string, keys *Keys, fresh bool) (d *Directory, replaced string, err error) {
+	d, sealedWith, err := loadDirectory(dir, keys, fresh)
+	if err != nil || keys == nil {
+		return nil, "", err
+	}
+	if sealedWith == keys.ID() {
+		return d, "", nil
+	}
+	if d == nil {
+		d = &Directory{secret: make([]byte, KeySize)}
+		_, _ = rand.Read(d.secret)
+	}
+	return d, sealedWith, d.write(filepath.Join(dir, File), keys)
+}
+
+// CheckDirectory returns the error with which OpenDirectory would refuse keys. It only reads, so it
+// needs no lock.
+func CheckDirectory(dir string, keys *Keys, fresh bool) error {
+	_, _, err := loadDirectory(dir, keys, fresh)
+	return err
+}
+
+// loadDirectory returns the data key of dir, and the id of the master key that encrypts it. d is
+// nil if dir has no data key.
+func loadDirectory(dir string, keys *Keys, fresh bool) (d *Directory, sealedWith string, err error) {
 	path := filepath.Join(dir, File)
 	text, err := os.ReadFile(path)
 	switch {
-	case errors.Is(err, fs.ErrNotExist) && keys == nil:
+	case errors.Is(err, fs.ErrNotExist) && (keys == nil || fresh):
 		return nil, "", nil
-	case errors.Is(err, fs.ErrNotExist) && !fresh:
+	case errors.Is(err, fs.ErrNotExist):
 		return nil, "", fmt.Errorf("%s %w: start it without persistence.encryption.key_file; "+
 			"to encrypt it, move the data directory away and let the node join again, "+
 			"or restore a backup into an empty one", dir, ErrNotEncrypted)
-	case errors.Is(err, fs.ErrNotExist):
-		d = &Directory{secret: make([]byte, KeySize)}
-		_, _ = rand.Read(d.secret)
-		return d, "", d.write(path, keys)
 	case err != nil:
 		return nil, "", fmt.Errorf("reading the data key: %w", err)
 	case keys == nil:
 		return nil, "", fmt.Errorf("%s is %w", dir, ErrNoKey)
 	}
-	d, sealedWith, err := readDirectory(text, keys)
+	d, sealedWith, err = readDirectory(text, keys)
 	if err != nil {
 		return nil, "", fmt.Errorf("%s: %w", path, err)
 	}
-	if sealedWith == keys.ID() {
-		return d, "", nil
-	}
-	return d, sealedWith, d.write(path, keys)
+	return d, sealedWith, nil
 }
 
 func readDirectory(text []byte, keys *Keys) (*Directory, string, error) {

@@ -122,6 +122,25 @@ func Open(o Options, forRecovery bool) (f *Files, from Origin, err error) {
 	return f, from, datadir.MarkUsed(f.dir)
 }
 
+// Check returns the error with which Open would refuse the node id or the master keys. It only
+// reads, so the node may be running.
+func Check(o Options) error {
+	if o.DataDir == "" {
+		return nil
+	}
+	if err := datadir.CheckNodeID(o.DataDir, o.NodeID); err != nil {
+		return err
+	}
+	fresh, err := isFresh(o.DataDir)
+	if err != nil {
+		return err
+	}
+	if err := encryption.CheckDirectory(o.DataDir, o.Encryption, fresh); err != nil {
+		return fmt.Errorf("encryption at rest: %w", err)
+	}
+	return nil
+}
+
 // dropTornTail repairs a log whose entries after the checkpoint were not synced.
 func dropTornTail(o Options) error {
 	var synced uint64
