@@ -13,19 +13,28 @@ import (
 	"github.com/neogan74/konsul/server/config"
 )
 
+// checkDataDir refuses a data directory that this user or this version must not open. It only
+// reads.
+func checkDataDir(cfg *config.Result) error {
+	if cfg.InMemory() {
+		return nil
+	}
+	if err := datadir.CheckUser(cfg.Persistence.DataDir); err != nil {
+		return err
+	}
+	return datadir.CheckFormat(cfg.Persistence.DataDir)
+}
+
 // prepareDataDir creates the data directory, or makes an existing one accessible to its owner only,
 // because it may have all values unencrypted.
 func prepareDataDir(cfg *config.Result, log hclog.Logger) error {
 	if cfg.InMemory() {
 		return nil
 	}
+	if err := checkDataDir(cfg); err != nil {
+		return err
+	}
 	dir := cfg.Persistence.DataDir
-	if err := datadir.CheckUser(dir); err != nil {
-		return err
-	}
-	if err := datadir.CheckFormat(dir); err != nil {
-		return err
-	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return fmt.Errorf("creating the data directory (persistence.data_dir): %w", datadir.ExplainPermission(dir, err))
 	}

@@ -121,6 +121,20 @@ type Server struct {
 // If Start fails, it releases the ports and the data directory. The error wraps [config.ErrInvalid]
 // if an option must be changed.
 func Start(cfg Config) (*Server, error) {
+	s, err := newServer(cfg)
+	if err != nil {
+		return nil, err
+	}
+	s.failure, s.fail = context.WithCancelCause(context.Background())
+	if err := s.start(cfg.ClientToken, cfg.Fatal); err != nil {
+		s.fail(err)
+		return nil, errors.Join(err, s.stop(context.Background()))
+	}
+	return s, nil
+}
+
+// newServer checks the options and reads the credentials. It starts nothing.
+func newServer(cfg Config) (*Server, error) {
 	if cfg.Options == nil {
 		cfg.Options = config.Default()
 	}
@@ -138,7 +152,7 @@ func Start(cfg Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Server{
+	return &Server{
 		cfg:        options,
 		creds:      creds,
 		log:        cfg.Logger,
@@ -146,13 +160,7 @@ func Start(cfg Config) (*Server, error) {
 		revision:   cfg.Revision,
 		metrics:    &nodeMetrics{Registry: cfg.Metrics},
 		allowDebug: cfg.AllowDebug,
-	}
-	s.failure, s.fail = context.WithCancelCause(context.Background())
-	if err := s.start(cfg.ClientToken, cfg.Fatal); err != nil {
-		s.fail(err)
-		return nil, errors.Join(err, s.stop(context.Background()))
-	}
-	return s, nil
+	}, nil
 }
 
 // readyInterval is the pause between the checks of WaitReady.

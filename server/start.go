@@ -59,11 +59,12 @@ func (s *Server) start(clientToken string, fatal func(error)) error {
 	if err != nil {
 		return err
 	}
-	// Remove incomplete backups before the engine checks the free space: they may be what fills the
-	// disk.
 	if err := s.openBackups(keys); err != nil {
 		return err
 	}
+	// Remove incomplete backups before the engine checks the free space: they may be what fills the
+	// disk. Files that another process is writing stay, because nodes may share the directory.
+	s.backups.Sweep(s.log)
 
 	// 5. Start engine, log and Raft: this locks the data directory and replays the log. Membership
 	// needs its state.
