@@ -26,7 +26,7 @@ func (r *probe) runScript() result {
 	r.what = "running " + args[0]
 	var out outputBuffer
 	cmd := exec.CommandContext(r.ctx, args[0], args[1:]...)
-	cmd.Env = slices.DeleteFunc(os.Environ(), isToken)
+	cmd.Env = slices.DeleteFunc(os.Environ(), isPrivate)
 	cmd.Stdout = &out
 	cmd.Stderr = &out
 	cmd.WaitDelay = pipeDelay
@@ -53,9 +53,12 @@ func (r *probe) runScript() result {
 	return res
 }
 
-// isToken reports whether an entry of the environment has a token or the name of its file.
-func isToken(entry string) bool {
-	return strings.HasPrefix(entry, "KONSUL_TOKEN") || strings.HasPrefix(entry, "CONSUL_HTTP_TOKEN")
+// isPrivate reports whether a script must not inherit an entry of the environment: a token, the
+// name of its file, or the socket on which systemd expects the state of the agent.
+func isPrivate(entry string) bool {
+	return strings.HasPrefix(entry, "KONSUL_TOKEN") ||
+		strings.HasPrefix(entry, "CONSUL_HTTP_TOKEN") ||
+		strings.HasPrefix(entry, "NOTIFY_SOCKET=")
 }
 
 // outputBuffer keeps the start of an output. It discards the rest, so the writer never blocks.

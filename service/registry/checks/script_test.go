@@ -27,6 +27,7 @@ func runScript(ctx context.Context, args ...string) result {
 func TestScriptResults(t *testing.T) {
 	for _, name := range []string{
 		"KONSUL_TOKEN", "KONSUL_TOKEN_FILE", "CONSUL_HTTP_TOKEN", "CONSUL_HTTP_TOKEN_FILE", "KONSUL_OTHER",
+		"NOTIFY_SOCKET",
 	} {
 		t.Setenv(name, "marker")
 	}
