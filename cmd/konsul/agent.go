@@ -139,6 +139,7 @@ func (a *agent) serve(started chan<- *server.Server, asked <-chan struct{}) erro
 		return err
 	}
 	started <- node
+	notifyReady(a.log)
 	if a.p.started != nil {
 		a.p.started(node.Addr())
 	}

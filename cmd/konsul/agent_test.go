@@ -122,7 +122,7 @@ func TestTheLogOmitsRepeatedLines(t *testing.T) {
 		for range 100 {
 			log.Named("peer").Warn("connection refused")
 		}
-		output.Flush()
+		output.queue.Flush()
 		require.Equal(t, 20, strings.Count(out.String(), "\n"))
 	})
 }

@@ -150,6 +150,7 @@ func (f *hostFlags) run(ctx context.Context, p program, output logOutput) error 
 	}
 	f.Logger.Info("serving", "http", addressesOf(f.HTTP), "https", addressesOf(f.HTTPS),
 		"dns", strings.Join(f.DNS.Addrs, ","), "data_dir", f.DataDir)
+	notifyReady(f.Logger)
 	if p.started != nil {
 		p.started(addressesOf(slices.Concat(f.HTTP, f.HTTPS)))
 	}

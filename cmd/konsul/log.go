@@ -4,6 +4,7 @@ package main
 
 import (
 	"errors"
+	"io"
 	stdlog "log" //nolint:depguard // only to redirect what libraries log
 	"os"
 
@@ -17,12 +18,18 @@ import (
 
 // logOutput is the standard error of a node or a host agent. Writing to it never blocks.
 type logOutput struct {
-	*loglimit.Queue
-	ownsProcess bool // false in tests, which run many agents in one process
+	queue       *loglimit.Queue
+	writer      io.Writer // writes to queue
+	ownsProcess bool      // false in tests, which run many agents in one process
 }
 
 func newLogOutput(p program) logOutput {
-	return logOutput{Queue: loglimit.NewQueue(p.stderr), ownsProcess: p.stderr == os.Stderr}
+	queue := loglimit.NewQueue(p.stderr)
+	o := logOutput{queue: queue, writer: queue, ownsProcess: p.stderr == os.Stderr}
+	if p.journal {
+		o.writer = withPriorities(queue)
+	}
+	return o
 }
 
 // logger returns the logger of the process. It also takes the lines of the package log.
@@ -30,13 +37,13 @@ func (o logOutput) logger(cfg config.Log) hclog.Logger {
 	log := loglimit.New(hclog.LoggerOptions{
 		Name:       "konsul",
 		Level:      hclog.LevelFromString(cfg.Level),
-		Output:     o,
+		Output:     o.writer,
 		JSONFormat: cfg.Format == "json",
 	})
-	o.ReportTo(log)
+	o.queue.ReportTo(log)
 	if o.ownsProcess {
 		stdlog.SetFlags(0)
-		stdlog.SetOutput(loglimit.Standard(log, o.Flush))
+		stdlog.SetOutput(loglimit.Standard(log, o.queue.Flush))
 	}
 	return log
 }
@@ -46,17 +53,17 @@ func (o logOutput) metric() prometheus.Collector {
 	return prometheus.NewCounterFunc(prometheus.CounterOpts{
 		Name: "konsul_log_lines_dropped_total",
 		Help: "Lines that are missing from the log, because standard error stalled or failed.",
-	}, func() float64 { return float64(o.Dropped()) })
+	}, func() float64 { return float64(o.queue.Dropped()) })
 }
 
 // finish writes the last lines and the error of a command, if any. The error that it returns has an
 // exit status but no message, because cli.Execute could block while it prints one.
 func (o logOutput) finish(err error) error {
-	defer o.Flush()
+	defer o.queue.Flush()
 	exit, ok := errors.AsType[*cli.ExitError](failed(err))
 	if !ok {
 		return nil
 	}
-	cli.Report(o, err)
+	cli.Report(o.writer, err)
 	return &cli.ExitError{Code: exit.Code}
 }

@@ -13,6 +13,9 @@ import (
 	"runtime"
 	"syscall"
 
+	"github.com/coreos/go-systemd/v22/journal"
+	"github.com/spf13/cobra"
+
 	"github.com/neogan74/konsul/cmd/konsul/internal/cli"
 )
 
@@ -27,6 +30,8 @@ type program struct {
 	stdin          io.Reader
 	stdout, stderr io.Writer
 	env            []string
+	// journal is set if stderr is connected to systemd's journal.
+	journal bool
 	// signals asks the agent to stop (SIGTERM, SIGINT) or to read its configuration again (SIGHUP).
 	signals <-chan os.Signal
 	// started is called once the node serves, with the address of its API; may be nil.
@@ -39,8 +44,9 @@ func main() {
 		runtime.MemProfileRate = 0
 	}
 	signals := make(chan os.Signal, 4)
+	isJournal, _ := journal.StderrIsJournalStream() // false if JOURNAL_STREAM is malformed
 	os.Exit(run(context.Background(), os.Args[1:], program{
-		stdin: os.Stdin, stdout: os.Stdout, stderr: os.Stderr, env: os.Environ(), signals: signals,
+		stdin: os.Stdin, stdout: os.Stdout, stderr: os.Stderr, env: os.Environ(), signals: signals, journal: isJournal,
 	}, func() {
 		prepareCrash()
 		signal.Notify(signals, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
@@ -57,5 +63,15 @@ func run(ctx context.Context, args []string, p program, notify func()) int {
 	root.SetIn(p.stdin)
 	root.SetOut(p.stdout)
 	root.SetErr(p.stderr)
+	if p.journal && isDaemon(root, args) {
+		root.SetErr(withPriorities(p.stderr)) // for a wrong flag, which is reported before a log exists
+	}
 	return cli.Execute(ctx, root, args)
+}
+
+// isDaemon reports whether args run a node or a host agent. The other commands also write hints to
+// standard error, which must not count as errors.
+func isDaemon(root *cobra.Command, args []string) bool {
+	cmd, _, _ := root.Find(args) // it returns root for an unknown command
+	return cmd == root || cmd.Name() == "agent" || cmd.Name() == "host-agent"
 }

@@ -4,6 +4,7 @@ package main
 
 import (
 	"errors"
+	"io"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -12,6 +13,7 @@ import (
 	"github.com/neogan74/konsul/fsm/statecheck"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/offline"
+	"github.com/neogan74/konsul/server"
 	"github.com/neogan74/konsul/server/config"
 )
 
@@ -64,7 +66,7 @@ func agentCommand(p program, notify func(), use string) *cobra.Command {
 	cmd := &cobra.Command{Use: use + " [flags]", Args: cobra.NoArgs}
 	cmd.Flags().StringVar(&file, "config", "", "configuration file (YAML) [KONSUL_CONFIG]")
 	cmd.Flags().BoolVar(&printOnly, "print-config", false,
-		"print the configuration and where each value came from, and exit")
+		"print the configuration with the source of each value, check it and its files, and exit")
 	flags := config.Register(cmd.Flags())
 	cmd.Flags().SortFlags = false
 	cli.CompleteValues(cmd, "log-level", "trace", "debug", "info", "warn", "error")
@@ -82,11 +84,19 @@ func agentCommand(p program, notify func(), use string) *cobra.Command {
 			return output.finish(&cli.ExitError{Code: exitUsage, Err: err})
 		}
 		if printOnly {
-			return cfg.Print(cmd.OutOrStdout())
+			return output.finish(printAndCheck(cmd.OutOrStdout(), cfg, output))
 		}
 		return output.finish(newAgent(cfg, load, p, output).run(cmd.Context()))
 	}
 	return cmd
+}
+
+// printAndCheck prints the configuration first, because the source of a value helps to correct it.
+func printAndCheck(stdout io.Writer, cfg *config.Result, output logOutput) error {
+	if err := cfg.Print(stdout); err != nil {
+		return err
+	}
+	return server.Check(server.Config{Options: cfg, Logger: output.logger(cfg.Log)})
 }
 
 // failed gives an error the exit status of a failure, or of wrong usage if a part of the node found
