@@ -1,61 +1,90 @@
 #!/usr/bin/env bash
 # Usage: deploy/test-package.sh DIST
-# Tests the archive and the Debian package of this machine's architecture. The package is installed
-# in an overlay of the root file system, with its own mounts, network and processes. All changes are
-# in memory and end with the script. systemd does not run there: the script runs the units' commands.
+# Tests the archive and the Debian package of this machine's architecture, and the units under a real
+# systemd. systemd-nspawn boots an overlay of the root file system with its own mounts, network,
+# processes and control groups. All changes are in memory and end with the script.
 set -euo pipefail
 trap 'echo "$0:$LINENO: failed: $BASH_COMMAND" >&2' ERR
 
-case ${STAGE:-} in
-  "")
-    root=$(mktemp -d)
-    trap 'rmdir "$root"' EXIT
-    STAGE=mount unshare --mount --net --pid --fork --kill-child "$0" "$1" "$root"
-    exit
-    ;;
-  mount)
-    mount -t tmpfs tmpfs "$2"
-    mkdir "$2"/{upper,work,root}
-    root=$2/root
-    mount -t overlay overlay -o "lowerdir=/,upperdir=$2/upper,workdir=$2/work" "$root"
-    mount -t proc proc "$root/proc"
-    mount --rbind /dev "$root/dev"
-    mount -t tmpfs tmpfs "$root/run" # hides this machine's systemd from the package's scripts
-    mount -t tmpfs tmpfs "$root/tmp"
-    cp "$0" "$1"/{checksums.txt,*.deb,*.tar.gz} "$root/tmp"
-    ip link set lo up
-    exec chroot "$root" env -i -C /tmp STAGE=test PATH=/usr/sbin:/usr/bin bash "$(basename "$0")"
-    ;;
-esac
-
-set -E
-trap '[[ $? == 0 ]] || tail -n 30 /tmp/*.log' EXIT
-
+# eventually COMMAND...: repeats a command until it succeeds.
 eventually() {
   local deadline=$((SECONDS + 120))
-  until "$@" &>/tmp/eventually.log; do
+  until "$@" &>/dev/null; do
     ((SECONDS < deadline))
     sleep 0.1
   done
 }
 
-# start UNIT runs the unit's command as systemd would, and sets pid.
-start() {
-  local unit=/usr/lib/systemd/system/$1.service user directory file
-  setting() { sed -n "s/^$1=-\?//p" "$unit"; }
-  user=$(setting User) directory=$(setting WorkingDirectory) file=$(setting EnvironmentFile)
-  install -d -o "$user" -g "$(setting Group)" -m 700 "/var/lib/$(setting StateDirectory)"
-  local variables=()
-  mapfile -t variables < <(setting Environment; [[ ! -e $file ]] || grep '^[A-Z]' "$file")
-  setpriv --reuid "$user" --regid "$(setting Group)" --init-groups --no-new-privs \
-    env -C "${directory:-/}" "${variables[@]}" sh -c "exec $(setting ExecStart)" &>>"/tmp/$1.log" &
-  pid=$!
+case ${STAGE:-} in
+  "")
+    hierarchy=$(findmnt --noheadings --first-only --types cgroup2 --output TARGET)
+    cgroup=$(mktemp -d "$hierarchy$(sed -n 's/^0:://p' /proc/self/cgroup)/konsul-test.XXXXXX")
+    trap 'echo 1 >"$cgroup/cgroup.kill"; eventually find "$cgroup" -depth -type d -delete' EXIT
+    (
+      echo $BASHPID >"$cgroup/cgroup.procs"
+      STAGE=boot exec unshare --mount --cgroup --net --pid --fork --kill-child --mount-proc "$0" "$1"
+    )
+    exit
+    ;;
+  boot)
+    # From here on, only the new control group is visible.
+    umount --recursive --lazy /sys/fs/cgroup
+    mount -t cgroup2 cgroup2 /sys/fs/cgroup
+    mount -t tmpfs tmpfs /run
+    mkdir /run/{upper,work,root}
+    root=/run/root
+    mount -t overlay overlay -o lowerdir=/,upperdir=/run/upper,workdir=/run/work $root
+    mkdir $root/konsul-test
+    cp -r "$0" "$(dirname "$0")/../docs/guides" "$1"/{checksums.txt,*.deb,*.tar.gz} $root/konsul-test
+    # Only the journal and the test start: no service of this machine, and nothing that sets up a kernel.
+    rm -rf $root/etc/systemd/system/* $root/usr/lib/systemd/system/*.wants $root/etc/fstab $root/var/log/journal
+    cat >$root/etc/systemd/system/test.service <<END
+[Unit]
+Wants=systemd-journald.service
+After=systemd-journald.service
+SuccessAction=exit-force
+FailureAction=exit-force
+[Service]
+WorkingDirectory=/konsul-test
+Environment=STAGE=test SYSTEMD_PAGER= SYSTEMD_COLORS=0
+ExecStart=bash $(basename "$0")
+StandardOutput=tty
+RuntimeMaxSec=15min
+END
+    exec systemd-nspawn --quiet --directory $root --machine konsul-test --register=no --keep-unit --private-network \
+      --link-journal=no --console=read-only --boot -- --unit=test.service --show-status=no --log-level=warning
+    ;;
+esac
+
+set -E
+trap '[[ $? == 0 ]] || { tail dpkg.log; journalctl --lines 40; }' EXIT
+config=/etc/konsul/konsul.yaml
+
+# The commands of the guides run on this one machine, as root.
+sudo() { "$@"; }
+ssh() { "${@:2}"; }
+nodes=localhost
+
+# follow GUIDE: runs the block of a guide that names this script as its test.
+follow() {
+  local block
+  block=$(sed -n '\|tested-by: deploy/test-package.sh|,/^```$/p' "guides/$1.md" | sed '1,2d;$d')
+  [[ -n $block ]]
+  eval "$block" >/dev/null
 }
 
-stop() {
-  kill "$1"
-  wait "$1"
+# fails COMMAND...: Bash would ignore the status of `! COMMAND`.
+fails() { ! "$@" 2>/dev/null; }
+
+# logged UNIT PRIORITY PATTERN: reports whether the journal has a line of exactly this priority.
+logged() { journalctl --unit "$1" --priority "$2..$2" --output cat | grep -E "$3"; }
+
+# agent_flags FLAG...: configures the host agent.
+agent_flags() {
+  echo "FLAGS=--servers 127.0.0.1 --node-name app1 --http-addr 127.0.0.1:8501 --dns-addr= $*" >/etc/konsul/host-agent.env
 }
+
+property() { systemctl show --value --property "$2" "$1"; }
 
 echo "archive"
 sha256sum --check --quiet checksums.txt
@@ -76,38 +105,143 @@ bash -c 'source /usr/share/bash-completion/completions/konsul && complete -p kon
 [[ $(systemctl is-enabled konsul || true) == disabled ]]
 systemctl --quiet enable konsul konsul-host-agent
 
+cp $config packaged.yaml
+
+# configure LINE...: adds lines to the configuration of the package.
+configure() { printf '%s\n' "$(<packaged.yaml)" "$@" >$config; }
+
+echo "the first node of a new cluster starts, and so does a host agent without servers"
+cat >$config <<END
+persistence: {data_dir: first}
+raft: {bootstrap_expect: 3, join: ["127.0.0.1:8510", "127.0.0.1:8520"]}
+END
+agent_flags --log-format json
+systemctl start konsul-host-agent
+systemctl start konsul
+konsul health --live >/dev/null
+fails konsul health >/dev/null
+[[ $(property konsul TimeoutStartUSec) == infinity ]]
+eventually logged konsul-host-agent warning '^\{"@level":"warn"'
+systemctl stop konsul konsul-host-agent
+
+echo "a unit with After= connects"
+configure 'audit: {file: "-"}'
+agent_flags
+for service in konsul:8500 konsul-host-agent:8501; do
+  cat >/etc/systemd/system/client.service <<END
+[Unit]
+Wants=${service%:*}.service
+After=${service%:*}.service
+[Service]
+Type=oneshot
+ExecStart=bash -c ': </dev/tcp/127.0.0.1/${service#*:}'
+END
+  systemctl daemon-reload
+  systemctl start client
+done
+
 echo "run a node and a host agent"
-start konsul
-node=$pid
 eventually konsul health
 konsul kv put color blue >/dev/null
 konsul backup save --on-node first.snap >/dev/null
 [[ $(stat -c %U /var/lib/konsul/{data,backups/first.snap}) == $'konsul\nkonsul' ]]
-echo 'FLAGS=--servers 127.0.0.1 --node-name app1 --http-addr 127.0.0.1:8501 --dns-addr=' >/etc/konsul/host-agent.env
-start konsul-host-agent
-eventually grep -q 'the host is in the catalog' konsul-host-agent.log
+eventually logged konsul-host-agent info 'the host is in the catalog'
 [[ $(konsul kv get color --http-addr 127.0.0.1:8501) == blue ]]
-stop "$pid"
+systemctl reload konsul-host-agent
+
+echo "the audit log is in the journal"
+eventually logged konsul info '^\{"time".*"color"'
+eval "$(sed -n 's/^\$ \(.*journalctl.*\)/\1/p' guides/secured-cluster.md)"
+grep -q '"what":\["color"\],"status":200' audit.log
+fails grep -v '"route":' audit.log
+
+echo "a reload checks the configuration as the unit sees it, and the node keeps running"
+node=$(property konsul MainPID)
+konsul keygen --cluster /etc/konsul/cluster.key &>/dev/null
+configure 'tls: {cluster_key_file: /etc/konsul/cluster.key}'
+fails systemctl reload konsul
+eventually logged konsul err 'cluster.key.*permission denied'
+chown konsul /etc/konsul/cluster.key
+systemctl reload konsul
+eventually logged konsul warning '\[WARN\].*a changed option needs a restart'
+install -o konsul -m 600 /etc/konsul/cluster.key /home/hidden.key
+configure 'tls: {cluster_key_file: /home/hidden.key}'
+fails systemctl reload konsul
+eventually logged konsul err hidden.key
+mv /home/hidden.key /var/lib/konsul/relative.key
+configure 'tls: {cluster_key_file: relative.key}'
+systemctl reload konsul
+echo KONSUL_PROT=1 >/etc/konsul/konsul.env
+fails systemctl reload konsul
+eventually logged konsul err KONSUL_PROT
+rm /etc/konsul/{konsul.env,cluster.key}
+[[ $(property konsul MainPID) == "$node" ]]
+konsul health >/dev/null
+
+echo "a port in use fails the restart, and systemd tries again"
+agent_flags --http-addr 127.0.0.1:8500
+fails systemctl restart konsul-host-agent
+eventually logged konsul-host-agent err 'address already in use'
+agent_flags
+eventually systemctl is-active konsul-host-agent
+configure 'http: {port: 8501}'
+fails systemctl restart konsul
+eventually logged konsul err 'for the API is in use'
+configure
+eventually systemctl is-active konsul
+
+echo "a typo fails the restart, and systemd does not try again"
+configure 'datacentre: dc2'
+fails systemctl restart konsul
+[[ $(property konsul SubState) == failed ]]
+eventually logged konsul err datacentre
+agent_flags --node-nmae app1
+fails systemctl restart konsul-host-agent
+[[ $(property konsul-host-agent SubState) == failed ]]
+eventually logged konsul-host-agent err node-nmae
+
+echo "port 53"
+configure 'dns: {addr: "127.0.0.1:53"}'
+fails systemctl restart konsul
+eventually logged konsul err '53.*permission denied'
+follow dns
+systemctl restart konsul
+eventually konsul service register web --address 10.0.0.7 --port 80
+[[ $(dig +short @127.0.0.1 web.service.consul) == 10.0.0.7 ]]
+cp -r /etc/systemd/system/konsul{,-host-agent}.service.d
+systemctl daemon-reload
+agent_flags --dns-addr 127.0.0.2:53
+systemctl restart konsul-host-agent
+[[ $(dig +short @127.0.0.2 web.service.consul) == 10.0.0.7 ]]
+
+echo "another directory"
+follow install
+configure 'audit: {file: /backups/konsul/audit.log, required: true}'
+systemctl restart konsul
+eventually konsul kv put shape round
+rm -r /etc/systemd/system/konsul*.service.d
 
 echo "upgrade"
-echo 'datacenter: edited' >>/etc/konsul/konsul.yaml
+configure 'datacenter: edited'
+node=$(property konsul MainPID)
 dpkg-deb --raw-extract "$name.deb" newer
 sed -i 's/^Version: /&1:/' newer/DEBIAN/control
 dpkg-deb -Znone --build newer newer.deb >/dev/null
 dpkg --install newer.deb >>dpkg.log
 [[ $(dpkg-query --show --showformat '${Version}' konsul) == 1:* ]]
-grep -q edited /etc/konsul/konsul.yaml
+grep -q edited $config
 [[ $(systemctl is-enabled konsul) == enabled ]]
+[[ $(property konsul MainPID) == "$node" ]]
 konsul health >/dev/null
-stop "$node"
-start konsul
+systemctl reload konsul
+systemctl restart konsul
 eventually konsul health
 [[ $(konsul kv get color) == blue ]]
-stop "$pid"
 
 echo "purge"
 konsul keygen /etc/konsul/encryption.key &>/dev/null
 dpkg --purge konsul &>>dpkg.log
+fails pgrep --uid konsul
 [[ $(ls /etc/konsul) == encryption.key && -d /var/lib/konsul/data && ! -e /usr/bin/konsul ]]
 [[ -z $(find /etc/systemd /usr/lib/systemd -name 'konsul*') ]]
 echo "ok"

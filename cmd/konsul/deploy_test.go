@@ -77,6 +77,19 @@ func TestTheUnitRestartsAfterACrash(t *testing.T) {
 	require.Subset(t, strings.Split(string(text), "\n"), []string{"Restart=on-failure", "RestartPreventExitStatus=2"})
 }
 
+// The script deploy/test-package.sh runs the units under systemd, but only at night.
+func TestTheUnitsWaitForTheStartAndCheckBeforeAReload(t *testing.T) {
+	agent, err := os.ReadFile("../../deploy/konsul-host-agent.service")
+	require.NoError(t, err)
+	require.Contains(t, string(agent), "\nType=notify\n")
+	node, err := os.ReadFile("../../deploy/konsul.service")
+	require.NoError(t, err)
+	require.Subset(t, strings.Split(string(node), "\n"), []string{"Type=notify", "TimeoutStartSec=infinity"})
+	command := regexp.MustCompile(`(?m)^ExecStart=(.*)$`).FindStringSubmatch(string(node))[1]
+	firstReload := regexp.MustCompile(`(?m)^ExecReload=.*$`).FindString(string(node))
+	require.Contains(t, firstReload, command+" --print-config")
+}
+
 // The unit makes the other directories read-only, so a page that lets the reader choose one must
 // say how to allow it.
 func TestPagesAboutDirectoriesNameReadWritePaths(t *testing.T) {

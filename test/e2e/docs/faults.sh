@@ -15,6 +15,10 @@ as_member() {
       "start konsul") start_member "$current_member" ;;
       "stop konsul") stop_member "$current_member" ;;
       "restart konsul") stop_member "$current_member" && start_member "$current_member" ;;
+      "reload konsul")
+        konsul agent --node-id "n$current_member" --data-dir ".cluster/n$current_member/data" --print-config >/dev/null &&
+          kill -HUP "${member_pids[current_member]}"
+        ;;
       *) return 1 ;;
     esac
   }

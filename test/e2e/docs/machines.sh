@@ -132,7 +132,7 @@ machine_systemctl() {
   case $* in
   "enable --now konsul") machine_start ;;
   "restart konsul") machine_stop TERM && machine_start ;;
-  "reload konsul") MAINPID=$(</var/lib/konsul.pid) sh -c "$(unit_setting ExecReload)" ;;
+  "reload konsul") (MAINPID=$(</var/lib/konsul.pid) exec_as_unit sh -ec "$(unit_setting ExecReload)") ;;
   *)
     echo "the stand-in does not know: systemctl $*" >&2
     return 1
@@ -142,13 +142,17 @@ machine_systemctl() {
 
 unit_setting() { sed -n "s/^$1=-\?//p" "$CHECKOUT/deploy/konsul.service"; }
 
-machine_start() (
+# exec_as_unit COMMAND...: replaces the shell with a command that has the unit's settings.
+exec_as_unit() {
   set -a
   if [[ -f $(unit_setting EnvironmentFile) ]]; then source "$(unit_setting EnvironmentFile)"; fi
   cd "$(unit_setting WorkingDirectory)" || exit
   umask "$(unit_setting UMask)"
-  setpriv --reuid "$(unit_setting User)" --regid "$(unit_setting Group)" --clear-groups \
-    $(unit_setting ExecStart) </dev/null &>>"$JOURNAL" &
+  exec setpriv --reuid "$(unit_setting User)" --regid "$(unit_setting Group)" --clear-groups "$@"
+}
+
+machine_start() (
+  exec_as_unit $(unit_setting ExecStart) </dev/null &>>"$JOURNAL" &
   echo $! >/var/lib/konsul.pid
 )
 
