@@ -393,6 +393,20 @@ func TestAResponseDoesNotWaitForAnUnreadBody(t *testing.T) {
 	})
 }
 
+// A client that is still sending could lose the response if the node closed the connection.
+func TestTheRestOfAFailedUploadIsRead(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s := greedy(t, apitest.Config{})
+		body := `{"kv":{"a":!` + strings.Repeat(" ", 4<<20)
+		conn := apitest.Raw(t, s, fmt.Sprintf("POST /import HTTP/1.1\r\nHost: localhost\r\n"+
+			"Expect: 100-continue\r\nContent-Length: %d\r\n\r\n", len(body)))
+		require.Equal(t, http.StatusContinue, readStatus(conn))
+		_, err := io.WriteString(conn, body)
+		require.NoError(t, err)
+		require.Equal(t, http.StatusBadRequest, readStatus(conn))
+	})
+}
+
 // A list that has begun must not lack the memory for a later value.
 func TestConcurrentListsOfLargeValuesAreComplete(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
