@@ -1,8 +1,11 @@
 package client_test
 
 import (
+	"context"
 	"io"
 	"net/http"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -47,9 +50,44 @@ func TestOverloadTimeoutIsOnlyForOverload(t *testing.T) {
 			require.ErrorIs(t, err, want)
 			return time.Since(begin)
 		}
-		assert.InDelta(t, 59, giveUp(tooBusy, client.ErrOverloaded).Seconds(), 1)
+		assert.InDelta(t, 58, giveUp(tooBusy, client.ErrOverloaded).Seconds(), 1)
 		assert.InDelta(t, 9, giveUp(failure(503, "no_leader"), client.ErrNoLeader).Seconds(), 1)
 		assert.InDelta(t, 9, giveUp(script(hangUp, tooBusy), client.ErrOutcomeUnknown).Seconds(), 1)
+	})
+}
+
+func TestALongWaitEndsWithTheRefusal(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		d := newDouble(t, func(w http.ResponseWriter, r *http.Request, n int) {
+			time.Sleep(400 * time.Millisecond)
+			tooBusy(w, r, n)
+		})
+		c := newClient(t, client.Config{Addresses: []string{d.URL}, OverloadTimeout: time.Hour})
+		for range 30 {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			_, err := c.Put(ctx, "k", nil)
+			cancel()
+			require.ErrorIs(t, err, client.ErrNotApplied)
+		}
+	})
+}
+
+func TestAnErrorCountsTheKeysThatAnEarlierTokenHasWritten(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		file := filepath.Join(t.TempDir(), "token")
+		require.NoError(t, os.WriteFile(file, []byte("old"), 0o600))
+		expires := func(w http.ResponseWriter, _ *http.Request, _ int) {
+			assert.NoError(t, os.WriteFile(file, []byte("newer"), 0o600))
+			reply(w, 401, `{"error":"expired","code":"unauthenticated","kv":7}`)
+		}
+		d := newDouble(t, script(expires, tooBusy))
+		c := newClient(t, client.Config{Addresses: []string{d.URL}, TokenFile: file})
+		o := client.ApplyOptions{Prefix: "a/", From: client.Point{Index: 1}, Cluster: "c"}
+		_, err := c.Changes().Apply(t.Context(), o)
+		require.ErrorIs(t, err, client.ErrOverloaded)
+		var failed *client.Error
+		require.ErrorAs(t, err, &failed)
+		require.EqualValues(t, 7, failed.Written)
 	})
 }
 

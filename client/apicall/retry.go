@@ -18,6 +18,9 @@ const (
 	maxRefusals = 3
 	// minWaited tells a token that has ended during a wait from one that was refused at once.
 	minWaited = 500 * time.Millisecond
+	// lastAttemptTime is left for the last attempt after a long wait for a busy node. If the
+	// deadline ended that attempt, a write that was always refused would have an unknown outcome.
+	lastAttemptTime = time.Second
 )
 
 // retry calls try with one address after the other until it succeeds, fails with a permanent error,
@@ -79,8 +82,6 @@ func (a *attempts) prepareRetry(ctx context.Context, failed *Error) (again bool)
 	if errors.Is(failed, ErrOverloaded) {
 		a.overloaded = true
 	}
-	a.written += failed.Written
-	failed.Written = a.written
 	wait, again := a.next(ctx, failed)
 	if !again {
 		return false
@@ -111,7 +112,12 @@ func (a *attempts) tryWithToken(ctx context.Context, try func(*endpoint) *Error)
 		}
 		begin := time.Now()
 		failed = try(a.at)
-		if failed == nil || !errors.Is(failed, ErrUnauthenticated) {
+		if failed == nil {
+			break
+		}
+		a.written += failed.Written
+		failed.Written = a.written
+		if !errors.Is(failed, ErrUnauthenticated) {
 			break
 		}
 		refused = a.req.token.secret
@@ -217,12 +223,15 @@ func (a *attempts) shouldFailOver(ctx context.Context, failed *Error) bool {
 
 func (a *attempts) withinBudget(ctx context.Context, wait time.Duration) bool {
 	at := time.Now().Add(wait)
+	budget := a.caller.retryTimeout
+	// After an unknown outcome the short budget applies, because the cluster keeps an idempotency
+	// key only for a limited time.
+	if a.overloaded && !a.unknown && at.Sub(a.firstFailure) > budget {
+		budget = a.caller.overloadTimeout
+		at = at.Add(lastAttemptTime)
+	}
 	if deadline, ok := ctx.Deadline(); ok && at.After(deadline) {
 		return false
-	}
-	budget := a.caller.retryTimeout
-	if a.overloaded && !a.unknown { // the cluster keeps an idempotency key only for a limited time
-		budget = max(budget, a.caller.overloadTimeout)
 	}
 	return at.Sub(a.firstFailure) <= budget
 }
