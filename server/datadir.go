@@ -19,10 +19,22 @@ func checkDataDir(cfg *config.Result) error {
 	if cfg.InMemory() {
 		return nil
 	}
-	if err := datadir.CheckUser(cfg.Persistence.DataDir); err != nil {
+	dir := cfg.Persistence.DataDir
+	if err := datadir.CheckUser(dir); err != nil {
 		return err
 	}
-	return datadir.CheckFormat(cfg.Persistence.DataDir)
+	if err := datadir.CheckFormat(dir); err != nil {
+		return err
+	}
+	// It may be a home directory or /tmp by mistake, and other users would lose access to it.
+	info, err := os.Stat(dir)
+	isShared := err == nil && info.Mode().Perm()&0o077 != 0
+	if other := foreignFile(dir); isShared && other != "" {
+		return fmt.Errorf("%w: persistence.data_dir (%s): %s is accessible to other users and contains %s, which does "+
+			"not belong to Konsul; give the node a directory of its own",
+			config.ErrInvalid, cfg.Source("persistence.data_dir"), dir, other)
+	}
+	return nil
 }
 
 // prepareDataDir creates the data directory, or makes an existing one accessible to its owner only,
@@ -44,12 +56,6 @@ func prepareDataDir(cfg *config.Result, log hclog.Logger) error {
 	}
 	if info.Mode().Perm()&0o077 == 0 {
 		return nil
-	}
-	// It may be a home directory or /tmp by mistake, and other users would lose access to it.
-	if other := foreignFile(dir); other != "" {
-		return fmt.Errorf("%w: persistence.data_dir (%s): %s is accessible to other users and contains %s, which does "+
-			"not belong to Konsul; give the node a directory of its own",
-			config.ErrInvalid, cfg.Source("persistence.data_dir"), dir, other)
 	}
 	err = os.Chmod(dir, 0o700)
 	if errors.Is(err, os.ErrPermission) {

@@ -69,6 +69,7 @@ func TestDirectoryOfOthersIsLeftAlone(t *testing.T) {
 	n, _ := launch(t, nil, "--data-dir="+dir)
 	require.Equal(t, 2, n.wait())
 	require.Contains(t, n.stderr.String(), "thesis.tex")
+	require.Contains(t, execute(t, "", "--print-config", "--data-dir="+dir).stderr, "thesis.tex")
 	info, err := os.Stat(dir)
 	require.NoError(t, err)
 	require.Equal(t, os.FileMode(0o755), info.Mode().Perm())

@@ -14,20 +14,12 @@ import (
 	"github.com/neogan74/konsul/internal/testkit"
 )
 
-// secretFile returns the path of a private file with this text.
-func secretFile(t *testing.T, text string) string {
-	t.Helper()
-	path := filepath.Join(t.TempDir(), "secret")
-	require.NoError(t, os.WriteFile(path, []byte(text), 0o600))
-	return path
-}
-
 func TestPrintConfigChecksTheFilesWhileTheNodeRuns(t *testing.T) {
 	t.Parallel()
 	key := encryption.NewKeyLine()
 	dir := filepath.Join(t.TempDir(), "data")
 	env := []string{
-		"KONSUL_DATA_DIR=" + dir, "KONSUL_RAFT_NODE_ID=n1", "KONSUL_ENCRYPTION_KEY_FILE=" + secretFile(t, key),
+		"KONSUL_DATA_DIR=" + dir, "KONSUL_RAFT_NODE_ID=n1", "KONSUL_ENCRYPTION_KEY_FILE=" + tempFile(t, key),
 		"KONSUL_PORT=" + testkit.Port(t), "KONSUL_RAFT_BIND_ADDR=" + testkit.Addr(t),
 	}
 	n, started := launchProgram(t, env, "--dns-addr=")
@@ -40,8 +32,8 @@ func TestPrintConfigChecksTheFilesWhileTheNodeRuns(t *testing.T) {
 	ca := certstest.New(t)
 	own, other, expired := ca.Node("localhost"), ca.Node("other"), ca.User("old", -time.Minute)
 	cert, certKey := "--tls-cert-file="+own.Cert, "--tls-key-file="+own.Key
-	clusterKey := "--tls-cluster-key-file=" + secretFile(t, encryption.NewKeyLine())
-	garbage := secretFile(t, "garbage\n")
+	clusterKey := "--tls-cluster-key-file=" + tempFile(t, encryption.NewKeyLine())
+	garbage := tempFile(t, "garbage\n")
 	for _, c := range []struct {
 		changes []string
 		want    string
@@ -57,7 +49,7 @@ func TestPrintConfigChecksTheFilesWhileTheNodeRuns(t *testing.T) {
 		},
 		{[]string{clusterKey, "--acl-enabled", "--acl-bootstrap-token-file=" + garbage}, "needs one random secret"},
 		{[]string{"--persistence-encryption-key-file=" + garbage}, garbage},
-		{[]string{"--persistence-encryption-key-file=" + secretFile(t, encryption.NewKeyLine())}, "needs the key"},
+		{[]string{"--persistence-encryption-key-file=" + tempFile(t, encryption.NewKeyLine())}, "needs the key"},
 		{[]string{"--persistence-encryption-key-file="}, encryption.ErrNoKey.Error()},
 		{[]string{"--node-id=n2"}, `belongs to node "n1"`},
 	} {
@@ -70,7 +62,7 @@ func TestPrintConfigChecksTheFilesWhileTheNodeRuns(t *testing.T) {
 	// A start would encrypt the data key with the new master key.
 	before, err := os.ReadFile(filepath.Join(dir, encryption.File))
 	require.NoError(t, err)
-	rotated := "--persistence-encryption-key-file=" + secretFile(t, encryption.NewKeyLine()+key)
+	rotated := "--persistence-encryption-key-file=" + tempFile(t, encryption.NewKeyLine()+key)
 	got := check(cert, certKey, clusterKey, rotated)
 	require.Zero(t, got.code, got.stderr)
 	after, err := os.ReadFile(filepath.Join(dir, encryption.File))
@@ -83,7 +75,7 @@ func TestPrintConfigCreatesNothing(t *testing.T) {
 	dir := t.TempDir()
 	got := execute(t, "", "--print-config", "--data-dir="+dir+"/data", "--persistence-backup-dir="+dir+"/backups",
 		"--backup-destination="+dir+"/schedule", "--audit-file="+dir+"/audit.log",
-		"--persistence-encryption-key-file="+secretFile(t, encryption.NewKeyLine()))
+		"--persistence-encryption-key-file="+tempFile(t, encryption.NewKeyLine()))
 	require.Zero(t, got.code, got.stderr)
 	created, err := fs.Glob(os.DirFS(dir), "*")
 	require.NoError(t, err)

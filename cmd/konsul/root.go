@@ -42,7 +42,7 @@ func rootCommand(p program, notify func()) *cobra.Command {
 		"precedence. See docs/reference/configuration.md.\n\n" +
 		"SIGTERM and SIGINT stop the node. SIGHUP reloads the log level and the TLS files."
 	agent.Example = "  konsul agent\n" +
-		"  konsul agent --config /etc/konsul/konsul.yaml --print-config\n" +
+		"  konsul agent --config konsul.yaml --print-config\n" +
 		"  konsul agent --bootstrap-expect 3 --join node1:8500,node2:8500,node3:8500 \\\n" +
 		"    --host 0.0.0.0 --http-advertise-addr node1:8500 " +
 		"--raft-bind-addr 0.0.0.0:7000 --raft-advertise-addr node1:7000 \\\n" +

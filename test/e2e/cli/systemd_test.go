@@ -27,12 +27,12 @@ func notifySocket(t *testing.T) (net.PacketConn, string) {
 	socket, err := net.ListenPacket("unixgram", "@konsul-test-"+testkit.Port(t))
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = socket.Close() })
-	require.NoError(t, socket.SetDeadline(time.Now().Add(testkit.Timeout)))
 	return socket, "NOTIFY_SOCKET=" + socket.LocalAddr().String()
 }
 
 func nextNotification(t *testing.T, socket net.PacketConn) string {
 	t.Helper()
+	require.NoError(t, socket.SetReadDeadline(time.Now().Add(testkit.Timeout)))
 	message := make([]byte, 4096)
 	n, _, err := socket.ReadFrom(message)
 	require.NoError(t, err)
