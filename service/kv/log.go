@@ -153,10 +153,7 @@ func (k *KV) Log(ctx context.Context, c *request.Caller, read request.ReadOption
 	}
 	page := newLogPage(o, sinceTime)
 	scan := history.LogOptions{Prefix: o.Prefix, Exact: o.Exact, Since: since, After: after}
-	scan.PauseAfter = k.backend.Config().ReadTimeout / 3
-	result, err := page.fill(scan, func(scan history.LogOptions, visit logVisitor) (history.LogResult, error) {
-		return k.scanLog(ctx, c, v, scan, visit)
-	})
+	result, err := k.scanLog(ctx, c, v, scan, page)
 	if err != nil {
 		return Log{}, err
 	}
@@ -202,12 +199,16 @@ func resolveSince(v request.View, p wire.Point) (uint64, time.Time, error) {
 // scanLog releases the request's worker slot before it reads, so that long scans do not delay other
 // reads.
 func (k *KV) scanLog(
-	ctx context.Context, c *request.Caller, v request.View, o history.LogOptions, visit logVisitor,
+	ctx context.Context, c *request.Caller, v request.View, o history.LogOptions, page *logPage,
 ) (history.LogResult, error) {
 	c.Ticket().ReleaseWorker()
-	ctx, cancel := context.WithTimeout(fair.NewContext(ctx, c.Tenant()), k.backend.Config().ReadTimeout)
+	timeout := k.backend.Config().ReadTimeout
+	ctx, cancel := context.WithTimeout(fair.NewContext(ctx, c.Tenant()), timeout)
 	defer cancel()
-	result, err := v.Log(ctx, o, visit)
+	o.PauseAfter = timeout / 3
+	result, err := page.fill(o, func(o history.LogOptions, visit logVisitor) (history.LogResult, error) {
+		return v.Log(ctx, o, visit)
+	})
 	if errors.Is(err, context.DeadlineExceeded) {
 		return result, apierror.Overloaded("the search for changes took too long: " +
 			"use a longer prefix, or a recent time for since")

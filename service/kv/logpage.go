@@ -63,9 +63,9 @@ func (p *logPage) fill(o history.LogOptions, scan logScanner) (history.LogResult
 	return scan(o, p.add)
 }
 
-// beginWithNewest adds the newest change to the empty page, even if it is noise. A change that is
-// only partly noise keeps its quiet keys: if a job writes 100 settings and changes one, the other
-// 99 must not displace it.
+// beginWithNewest adds the newest change to the empty page, even if it is noise. If the change
+// has quiet keys, it adds only those: a job that writes 100 settings and changes one must show that
+// one.
 //
 // The history has no index of authors, so the search reads the noise of all others. It pauses
 // early, or millions of such changes would keep the author's quiet ones off the page.
