@@ -1,10 +1,7 @@
 package native
 
 import (
-	"net/http"
-
 	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/api/jsonbody"
 	"github.com/neogan74/konsul/client/wire"
 )
 
@@ -14,10 +11,7 @@ func (h tokenHandlers) login(r *api.Request) error {
 		return err
 	}
 	token, err := h.tokens.Login(r.Context(), r.Caller(), in)
-	if err != nil {
-		return err
-	}
-	return jsonbody.Send(r, http.StatusCreated, token)
+	return respondCreated(r, token, err)
 }
 
 func (h tokenHandlers) listLoginRules(r *api.Request) error {

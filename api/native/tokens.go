@@ -53,15 +53,20 @@ func (h tokenHandlers) routes() []api.Route {
 	}
 }
 
+// respondCreated is respond for a new token.
+func respondCreated(r *api.Request, token wire.Token, err error) error {
+	if err != nil {
+		return err
+	}
+	return jsonbody.Send(r, http.StatusCreated, token)
+}
+
 func (h tokenHandlers) bootstrap(r *api.Request) error {
 	if err := readAdmin(r, &struct{}{}); err != nil {
 		return err
 	}
 	token, err := h.tokens.Bootstrap(r.Context(), r.Caller())
-	if err != nil {
-		return err
-	}
-	return jsonbody.Send(r, http.StatusCreated, token)
+	return respondCreated(r, token, err)
 }
 
 func (h tokenHandlers) self(r *api.Request) error {
@@ -111,10 +116,7 @@ func (h tokenHandlers) create(r *api.Request) error {
 		return err
 	}
 	token, err := h.tokens.Create(r.Context(), r.Caller(), in)
-	if err != nil {
-		return err
-	}
-	return jsonbody.Send(r, http.StatusCreated, token)
+	return respondCreated(r, token, err)
 }
 
 func (h tokenHandlers) get(r *api.Request) error {

@@ -355,6 +355,29 @@ func TestWaitsAndStreams(t *testing.T) {
 	})
 }
 
+// The agent must also end its own request, or the watch would keep its slot on the server.
+func TestAnAgentBreaksADisplacedWatchOff(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		_, s, _ := startUpstreams(t, service.Config{})
+		agent := startAgent(t, api.Config{MaxWaiting: 2}, forward.Config{Client: newHostClient(t, "", s)})
+		watch := func(from string) io.Reader {
+			transport := &http.Transport{DialContext: bubble.Network{From: from}.DialContext}
+			resp, err := transport.RoundTrip(agent.Request(http.MethodGet, "/watch?key=a", nil))
+			require.NoError(t, err)
+			t.Cleanup(func() { resp.Body.Close() })
+			require.Equal(t, 200, resp.StatusCode)
+			return resp.Body
+		}
+		oldest := watch("10.0.0.1")
+		watch("10.0.0.1")
+		watch("10.0.0.2")
+		_, err := io.ReadAll(oldest)
+		require.ErrorIs(t, err, io.ErrUnexpectedEOF)
+		synctest.Wait()
+		require.Contains(t, string(apitest.Serve(t, s.api).Get("/metrics").Body), "konsul_watchers 2")
+	})
+}
+
 func TestTheConsoleOfAServerWithTLS(t *testing.T) {
 	t.Parallel()
 	l, s, _ := startUpstreams(t, service.Config{ACL: true})

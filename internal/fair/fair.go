@@ -1,9 +1,10 @@
 // Package fair shares a bounded resource among tenants, so that none of them can lock the others
 // out.
 //
-// A [Quota] is for capacity that a client keeps as long as it wants: each tenant must leave a
-// reserve. A [Pool] is for short work, and serves the smallest tenant next. [Connections] closes
-// the connections of the largest tenant. See DESIGN.md.
+// [Slots] are for waits that a client can resume: the largest tenant loses its oldest. A [Quota] is
+// for what cannot be taken back: each tenant must leave a reserve. A [Pool] is for short work, and
+// serves the smallest tenant next. [Connections] closes the connections of the largest tenant. See
+// DESIGN.md.
 package fair
 
 import (

@@ -6,7 +6,7 @@ import (
 	"sync"
 )
 
-// ErrShare means that a pool is full, and that no other tenant is larger than the caller's would be.
+// ErrShare means that a pool is full, and that no larger tenant can yield.
 var ErrShare = errors.New("the capacity is exhausted: try again later")
 
 // Pool is a semaphore for short work, which gives each release to the tenant that holds least. Work

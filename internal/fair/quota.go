@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 )
 
-// MayGrow is the rule for capacity that a tenant keeps as long as it wants, such as watches or
+// MayGrow is the rule for capacity that cannot be taken back, such as the memory of a response or
 // stored records. It reports whether a tenant may take more. held is the amount that the tenant
 // would then have, and free the capacity that would remain.
 //

@@ -8,7 +8,7 @@ var (
 	errTooManyWaiting  = tooMany("watches and waiting reads")
 
 	errDisplaced = apierror.Overloaded("the node has too many watches and waiting reads, " +
-		"and has ended the oldest one of the client with the most: resume it later, and use fewer")
+		"and this client had the most: resume later, and use fewer")
 	errClientRate = apierror.Overloaded("this client sends more requests a second than it may " +
 		"(http.client_rate)")
 )
