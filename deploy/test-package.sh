@@ -203,7 +203,7 @@ eventually logged konsul-host-agent err node-nmae
 echo "port 53"
 configure 'dns: {addr: "127.0.0.1:53"}'
 fails systemctl restart konsul
-eventually logged konsul err '53.*permission denied'
+eventually logged konsul err '53.*permission denied.*CAP_NET_BIND_SERVICE'
 follow dns
 systemctl restart konsul
 eventually konsul service register web --address 10.0.0.7 --port 80

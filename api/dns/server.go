@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -138,6 +139,9 @@ func listen(ctx context.Context, lc net.ListenConfig, addr string) (net.PacketCo
 	}
 	for tries := 10; ; tries-- {
 		packets, err := lc.ListenPacket(ctx, "udp", addr)
+		if errors.Is(err, os.ErrPermission) {
+			err = fmt.Errorf("%w (a port below 1024 needs CAP_NET_BIND_SERVICE; see docs/guides/dns.md)", err)
+		}
 		if err != nil {
 			return nil, nil, err
 		}
