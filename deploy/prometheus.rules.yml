@@ -143,7 +143,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} refuses requests because its queue is full."
+          summary: "{{ $labels.instance }} refuses requests because it is overloaded."
           runbook_url: https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsuloverloaded
 
       - alert: KonsulBackupOverdue

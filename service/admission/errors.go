@@ -8,7 +8,7 @@ var (
 	errTooManyWaiting  = tooMany("watches and waiting reads")
 
 	errDisplaced = apierror.Overloaded("the node has too many watches and waiting reads, " +
-		"and this client had the most: resume later, and use fewer")
+		"and this client had the most: check its programs for a leak")
 	errClientRate = apierror.Overloaded("this client sends more requests a second than it may " +
 		"(http.client_rate)")
 )

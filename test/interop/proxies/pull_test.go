@@ -156,6 +156,7 @@ func TestABrokenValueNeverReachesNginx(t *testing.T) {
 
 	h.commit(client.OpSet("nginx/extra.conf", []byte("misspelled on;")))
 	log.await(t, `unknown directive "misspelled"`)
+	log.await(t, "<3>updating nginx has failed")
 	log.await(t, scriptFailed)
 	restart()
 	h.awaitSite("first")
