@@ -65,7 +65,8 @@ type RestoreOptions struct {
 func (b Backups) Save(ctx context.Context, path string, o BackupOptions) (BackupResult, error) {
 	body := wire.BackupRequest{Path: path, Since: o.Since, Stale: o.Stale, Overwrite: o.Overwrite}
 	var result BackupResult
-	err := b.client.postLong(ctx, "/backup", body, &result)
+	req := &request{Method: http.MethodPost, Path: "/backup", Document: body, NoTimeout: true}
+	err := b.client.call(ctx, req, &result)
 	return result, err
 }
 
@@ -83,10 +84,14 @@ func (b Backups) List(ctx context.Context) (BackupList, error) {
 
 // Restore replaces the cluster's data by a backup in a node's backup directory, or by a full
 // one and its increments, in order. Only the context bounds its time.
+//
+// During another restore the error is ErrOverloaded. Restore does not wait for that one, because it
+// would then erase the writes that were acknowledged in between.
 func (b Backups) Restore(ctx context.Context, paths []string, o RestoreOptions) (RestoreResult, error) {
 	body := wire.RestoreRequest{Path: paths, WithACL: o.WithACL}
 	var result RestoreResult
-	err := b.client.postLong(ctx, "/restore", body, &result)
+	req := &request{Method: http.MethodPost, Path: "/restore", Document: body, NoTimeout: true, NoBackoff: true}
+	err := b.client.call(ctx, req, &result)
 	return result, err
 }
 
@@ -96,12 +101,6 @@ func (b Backups) RestoreProgress(ctx context.Context) (RestoreProgress, error) {
 	req := getRequest("/restore")
 	req.NoRetry = true
 	return fetch[RestoreProgress](ctx, b.client, req)
-}
-
-// postLong sends a request whose time depends on the size of the data.
-func (c *Client) postLong(ctx context.Context, path string, body, out any) error {
-	req := &request{Method: http.MethodPost, Path: path, Document: body, NoTimeout: true}
-	return c.call(ctx, req, out)
 }
 
 // Download streams a backup from a node to w. After an error w may have a part of a backup, which
@@ -119,9 +118,9 @@ func (b Backups) Download(ctx context.Context, w io.Writer, o BackupOptions) err
 }
 
 // RestoreFrom replaces the cluster's data by the complete backup in r. It only retries as long as
-// nothing of r was read. The error is ErrOutcomeUnknown if the restore may have taken effect. The
-// client's Timeout bounds each wait while data is sent; only the context bounds the restore that
-// follows.
+// nothing of r was read, and like Restore it does not wait for another restore. The error is
+// ErrOutcomeUnknown if the restore may have taken effect. The client's Timeout bounds each wait
+// while data is sent; only the context bounds the restore that follows.
 func (b Backups) RestoreFrom(ctx context.Context, r io.Reader, o RestoreOptions) (RestoreResult, error) {
 	var result RestoreResult
 	req := &request{
@@ -129,6 +128,7 @@ func (b Backups) RestoreFrom(ctx context.Context, r io.Reader, o RestoreOptions)
 		Path:              "/snapshot",
 		ContentType:       "application/octet-stream",
 		NoResponseTimeout: true,
+		NoBackoff:         true,
 	}
 	if o.WithACL {
 		req.set("with_acl", "true")

@@ -103,6 +103,22 @@ func TestAnErrorCountsTheKeysOfEarlierAttempts(t *testing.T) {
 	})
 }
 
+// A restore that waited for another one would erase the writes after that one.
+func TestARestoreDoesNotWaitForAnother(t *testing.T) {
+	t.Parallel()
+	var attempts atomic.Int32
+	url := streams(t, func(w http.ResponseWriter, r *http.Request) {
+		attempts.Add(1)
+		tooBusy(w, r, 0)
+	})
+	backups := newClient(t, client.Config{Addresses: []string{url}}).Backups()
+	_, err := backups.Restore(testkit.Context(t), []string{"a.snap"}, client.RestoreOptions{})
+	require.ErrorIs(t, err, client.ErrOverloaded)
+	_, err = backups.RestoreFrom(testkit.Context(t), strings.NewReader("backup"), client.RestoreOptions{})
+	require.ErrorIs(t, err, client.ErrOverloaded)
+	require.EqualValues(t, 2, attempts.Load())
+}
+
 func TestAnUploadIsRetriedOnlyWithItsWholeBody(t *testing.T) {
 	for name, refusalReads := range map[string]bool{"refused at once": false, "refused after a read": true} {
 		t.Run(name, func(t *testing.T) {
@@ -120,8 +136,7 @@ func TestAnUploadIsRetriedOnlyWithItsWholeBody(t *testing.T) {
 				reply(w, 200, `{}`)
 			})
 			c := newClient(t, client.Config{Addresses: []string{url}})
-			_, err := c.Backups().RestoreFrom(testkit.Context(t), strings.NewReader("all of it"),
-				client.RestoreOptions{})
+			_, err := c.Backups().Import(testkit.Context(t), strings.NewReader("all of it"), client.ImportOptions{})
 			if refusalReads {
 				require.ErrorIs(t, err, client.ErrOverloaded)
 				require.EqualValues(t, 1, attempts.Load())

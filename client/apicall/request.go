@@ -43,7 +43,8 @@ type Request struct {
 	Keyable        bool
 	// Harmless marks a write that may be applied twice, such as a heartbeat.
 	Harmless bool
-	// NoBackoff returns ErrOverloaded and ErrDiskFull at once, for a caller that has other work.
+	// NoBackoff returns ErrOverloaded and ErrDiskFull at once, for a caller that has other work,
+	// or for a request that would do harm later.
 	NoBackoff bool
 	// NoRetry returns the error of the first attempt, unless a newer token replaces a refused one.
 	NoRetry bool

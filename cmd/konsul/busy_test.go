@@ -72,7 +72,7 @@ func TestCommandsWaitForASlotUntilTheirTimeout(t *testing.T) {
 	// The slots stay taken for longer than the 10 s for which a command retries other failures.
 	o := execute(t, "", "kv", "undo", "--yes", fmt.Sprint(undone), "--timeout", "13s")
 	assert.Equal(t, 1, o.code)
-	assert.Contains(t, o.stderr, "at the same time; nothing was changed: try again, or wait longer with --timeout")
+	assert.Contains(t, o.stderr, "at the same time; nothing was changed: try again")
 
 	release()
 	waiting.Wait()

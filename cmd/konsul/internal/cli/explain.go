@@ -137,9 +137,7 @@ func advice(err error) string {
 		return "are more than half of the nodes running? See `konsul cluster status`"
 	case errors.Is(err, client.ErrNotReady):
 		return "the node is starting or not in a cluster yet: see `konsul cluster status`"
-	case errors.Is(err, client.ErrOverloaded):
-		return "nothing was changed: try again, or wait longer with --timeout"
-	case errors.Is(err, client.ErrShuttingDown):
+	case errors.Is(err, client.ErrOverloaded), errors.Is(err, client.ErrShuttingDown):
 		return "nothing was changed: try again"
 	case errors.Is(err, client.ErrDiskFull):
 		return "nothing was changed; `konsul cluster status` names the nodes"
