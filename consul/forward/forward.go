@@ -69,7 +69,10 @@ func (cfg Config) serve(r *api.Request) error {
 	if err != nil {
 		return err
 	}
-	if f.Waits {
+	// A watch takes its slot here first. Otherwise each attempt would displace a client of the
+	// server, even if the agent then refuses it.
+	isWatch := f.Read && path.Clean(f.URL.Path) == "/watch"
+	if f.Waits || isWatch {
 		leave, err := r.Caller().WaitElsewhere(cancel)
 		if err != nil {
 			return err
@@ -86,17 +89,9 @@ func (cfg Config) serve(r *api.Request) error {
 		return failure(ctx, r, err)
 	}
 	defer resp.Body.Close()
-	// A watch is recognized only by its response.
-	isWatch := f.Read && resp.Header.Get("Content-Type") == api.Events[0]
-	if isWatch && cfg.OnWatch != nil {
+	sendsEvents := f.Read && resp.Header.Get("Content-Type") == api.Events[0]
+	if sendsEvents && cfg.OnWatch != nil {
 		cfg.OnWatch(r.Caller())
-	}
-	if isWatch && !f.Waits {
-		leave, err := r.Caller().WaitElsewhere(cancel)
-		if err != nil {
-			return err
-		}
-		defer leave()
 	}
 	return relay(ctx, r, resp)
 }

@@ -371,6 +371,8 @@ func TestAnAgentBreaksADisplacedWatchOff(t *testing.T) {
 		oldest := watch("10.0.0.1")
 		watch("10.0.0.1")
 		watch("10.0.0.2")
+		agent.Get("/watch?key=a").Want(429, "overloaded")
+		require.EqualValues(t, 3, s.requests.Load(), "a refused watch must not displace a client of the server")
 		_, err := io.ReadAll(oldest)
 		require.ErrorIs(t, err, io.ErrUnexpectedEOF)
 		synctest.Wait()
