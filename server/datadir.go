@@ -26,10 +26,13 @@ func checkDataDir(cfg *config.Result) error {
 	if err := datadir.CheckFormat(dir); err != nil {
 		return err
 	}
-	// It may be a home directory or /tmp by mistake, and other users would lose access to it.
 	info, err := os.Stat(dir)
 	isShared := err == nil && info.Mode().Perm()&0o077 != 0
-	if other := foreignFile(dir); isShared && other != "" {
+	if !isShared { // prepareDataDir creates a missing directory, and reports other errors
+		return nil
+	}
+	// It may be a home directory or /tmp by mistake, and other users would lose access to it.
+	if other := foreignFile(dir); other != "" {
 		return fmt.Errorf("%w: persistence.data_dir (%s): %s is accessible to other users and contains %s, which does "+
 			"not belong to Konsul; give the node a directory of its own",
 			config.ErrInvalid, cfg.Source("persistence.data_dir"), dir, other)
