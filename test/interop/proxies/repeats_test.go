@@ -109,7 +109,7 @@ func TestTheKeyOfNginxPreventsAFalseConflict(t *testing.T) {
 		{nginxDefaults(t), http.MethodPut, "/v1/kv", http.StatusOK, "false"},
 		{nginxWithKeys(t), http.MethodPut, "/kv", http.StatusOK, "key set"},
 		{nginxWithKeys(t), http.MethodPut, "/v1/kv", http.StatusOK, "true"},
-		// nginx does not repeat these, so the client learns that the outcome is unknown.
+		// nginx does not repeat these, so the client gets an unknown outcome.
 		{nginxDefaults(t), http.MethodPost, "/kv", http.StatusBadGateway, "nginx"},
 		{nginx(t), http.MethodPut, "/kv", http.StatusBadGateway, "nginx"},
 	} {
