@@ -160,7 +160,9 @@ func (q *Quota) add(c *Claim, t Tenant, size int64) bool {
 	if member == 0 && free > q.capacity/20 {
 		counted = min(size, max(free*4/5, 1))
 	}
-	if counted > free || (member > 0 && !MayGrow(member+counted, free-counted)) {
+	// A single unit cannot leave a reserve. Without this exception, the last slot would stay unused.
+	takesLastUnit := member == 0 && counted == 1 && free == 1
+	if !takesLastUnit && !MayGrow(member+counted, free-counted) {
 		return false
 	}
 	q.held.Add(c, t, counted)

@@ -2,6 +2,7 @@ package fair
 
 import (
 	"context"
+	"math/rand/v2"
 	"strconv"
 	"testing"
 	"testing/synctest"
@@ -51,6 +52,23 @@ func TestAFirstClaimOfAnySizeLeavesAReserve(t *testing.T) {
 	require.True(t, huge(bob))
 	require.False(t, huge(carol), "the claims that exceed the capacity must be few")
 	require.EqualValues(t, 32, fill(q, carol))
+}
+
+// The members of a group take large claims in a random order, until none of them gets another.
+// Whatever the order was, one more member gets a claim of a seventh of that size.
+func TestLargeClaimsLeaveRoomForASmallOne(t *testing.T) {
+	const capacity, large = 64 << 20, 1536 << 10
+	for seed := range uint64(300) {
+		random := rand.New(rand.NewPCG(seed, 0))
+		members := 1 + random.IntN(100)
+		q := NewQuota(capacity)
+		for range 1000 {
+			member := Tenant{"release", strconv.Itoa(random.IntN(members))}
+			(&Claim{Quota: q}).TryAdd(member, large+random.Int64N(large/2))
+		}
+		added := (&Claim{Quota: q}).TryAdd(Tenant{"release", "sound"}, large/7)
+		require.True(t, added, "seed %d: %d members hold %d of %d", seed, members, q.Used(), capacity)
+	}
 }
 
 func TestAWaitDelaysOnlyItsOwnTenant(t *testing.T) {
