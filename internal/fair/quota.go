@@ -30,11 +30,12 @@ type Quota struct {
 	waiting map[Tenant][]*waiter // the oldest first
 }
 
-// waiter is a call of Claim.Add.
+// waiter is a call of Claim.Add or Claim.AddOptional.
 type waiter struct {
-	claim   *Claim
-	size    int64
-	granted chan struct{}
+	claim    *Claim
+	size     int64
+	optional bool
+	granted  chan struct{}
 }
 
 // NewQuota returns a quota of which nothing is taken.
@@ -78,8 +79,18 @@ func (c *Claim) TryAdd(t Tenant, size int64) bool {
 // Add is like TryAdd, but waits behind the tenant's earlier calls until it may have size. Other
 // tenants pass it meanwhile. The only error is that of ctx.
 func (c *Claim) Add(ctx context.Context, t Tenant, size int64) error {
-	q := c.Quota
-	w := &waiter{c, size, make(chan struct{})}
+	return c.Quota.wait(ctx, t, &waiter{claim: c, size: size})
+}
+
+// AddOptional is Add for an amount that the caller can do without. It waits only for the tenant's
+// own claims and earlier calls. Once these are gone, it returns nil even if it cannot add size.
+func (c *Claim) AddOptional(ctx context.Context, t Tenant, size int64) error {
+	return c.Quota.wait(ctx, t, &waiter{claim: c, size: size, optional: true})
+}
+
+// wait queues a call, and returns when it is granted or ctx ends.
+func (q *Quota) wait(ctx context.Context, t Tenant, w *waiter) error {
+	w.granted = make(chan struct{})
 	q.mu.Lock()
 	q.waiting[t] = append(q.waiting[t], w)
 	q.serve(t)
@@ -140,7 +151,9 @@ func (q *Quota) serve(t Tenant) (served bool) {
 	for len(q.waiting[t]) > 0 {
 		w := q.waiting[t][0]
 		added := q.add(w.claim, t, w.size)
-		if !added {
+		held, _ := q.held.Held(t)
+		doesWithout := w.optional && held == 0
+		if !added && !doesWithout {
 			return served
 		}
 		close(w.granted)

@@ -58,6 +58,27 @@ func TestARequestThatWaitsForMemoryBlocksNoOtherTenant(t *testing.T) {
 	})
 }
 
+// Other tenants have left too little for a response of unknown size. A request then waits for the
+// earlier response of its own tenant, but not for theirs.
+func TestARequestWaitsOnlyForTheResponsesOfItsOwnTenant(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		p := smallPools()
+		earlier := open(t.Context(), p, "1")
+		require.NoError(t, earlier.Take(Response, 16<<10))
+		for _, host := range []string{"2", "3", "4"} {
+			exhaust(t, p, host, Response)
+		}
+		next := open(t.Context(), p, "1")
+		done := make(chan error, 1)
+		go func() { done <- next.AcquireWorker() }()
+		synctest.Wait()
+		require.Empty(t, done)
+
+		earlier.Close()
+		require.NoError(t, <-done)
+	})
+}
+
 func TestManyGreedyTenantsBlockNoSmallResponseAndNoMetrics(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		p := smallPools()
