@@ -82,8 +82,8 @@ func (c *Claim) Add(ctx context.Context, t Tenant, size int64) error {
 	return c.Quota.wait(ctx, t, &waiter{claim: c, size: size})
 }
 
-// AddOptional is Add for an amount that the caller can do without. It waits only for the tenant's
-// own claims and earlier calls. Once these are gone, it returns nil even if it cannot add size.
+// AddOptional is Add for an amount that the caller can do without. It waits only while the tenant
+// holds a part of the quota. After that it returns nil, even if it could not add size.
 func (c *Claim) AddOptional(ctx context.Context, t Tenant, size int64) error {
 	return c.Quota.wait(ctx, t, &waiter{claim: c, size: size, optional: true})
 }
@@ -94,6 +94,7 @@ func (q *Quota) wait(ctx context.Context, t Tenant, w *waiter) error {
 	q.mu.Lock()
 	q.waiting[t] = append(q.waiting[t], w)
 	q.serve(t)
+	q.endOptional(t)
 	q.mu.Unlock()
 	select {
 	case <-w.granted:
@@ -133,6 +134,7 @@ func (c *Claim) Shrink(size int64) {
 		q.held.Add(c, t, min(size-q.held.sizeOf(c), 0))
 	}
 	q.serve(t)
+	q.endOptional(t)
 	misses := 0
 	for other := range q.waiting {
 		served := q.serve(other)
@@ -151,9 +153,7 @@ func (q *Quota) serve(t Tenant) (served bool) {
 	for len(q.waiting[t]) > 0 {
 		w := q.waiting[t][0]
 		added := q.add(w.claim, t, w.size)
-		held, _ := q.held.Held(t)
-		doesWithout := w.optional && held == 0
-		if !added && !doesWithout {
+		if !added {
 			return served
 		}
 		close(w.granted)
@@ -162,6 +162,25 @@ func (q *Quota) serve(t Tenant) (served bool) {
 	}
 	delete(q.waiting, t)
 	return served
+}
+
+// endOptional ends the optional calls of a tenant that holds nothing, because they would wait for
+// other tenants. The caller holds mu.
+func (q *Quota) endOptional(t Tenant) {
+	if len(q.waiting[t]) == 0 {
+		return
+	}
+	held, _ := q.held.Held(t)
+	if held > 0 {
+		return
+	}
+	for _, w := range q.waiting[t] {
+		if w.optional {
+			close(w.granted)
+		}
+	}
+	q.waiting[t] = slices.DeleteFunc(q.waiting[t], func(w *waiter) bool { return w.optional })
+	q.serve(t)
 }
 
 // add applies the rule; DESIGN.md explains it. The caller holds mu.
@@ -173,7 +192,7 @@ func (q *Quota) add(c *Claim, t Tenant, size int64) bool {
 	if member == 0 && free > q.capacity/20 {
 		counted = min(size, max(free*4/5, 1))
 	}
-	// A single unit cannot leave a reserve. Without this exception, the last slot would stay unused.
+	// Without this exception, a quota of slots could never give out its last one.
 	takesLastUnit := member == 0 && counted == 1 && free == 1
 	if !takesLastUnit && !MayGrow(member+counted, free-counted) {
 		return false

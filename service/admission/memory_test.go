@@ -59,7 +59,7 @@ func TestARequestThatWaitsForMemoryBlocksNoOtherTenant(t *testing.T) {
 }
 
 // Other tenants have left too little for a response of unknown size. A request then waits for the
-// earlier response of its own tenant, but not for theirs.
+// earlier response of its own tenant, but not for theirs, nor behind a request that does.
 func TestARequestWaitsOnlyForTheResponsesOfItsOwnTenant(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		p := smallPools()
@@ -68,14 +68,23 @@ func TestARequestWaitsOnlyForTheResponsesOfItsOwnTenant(t *testing.T) {
 		for _, host := range []string{"2", "3", "4"} {
 			exhaust(t, p, host, Response)
 		}
-		next := open(t.Context(), p, "1")
-		done := make(chan error, 1)
-		go func() { done <- next.AcquireWorker() }()
-		synctest.Wait()
-		require.Empty(t, done)
+		start := func(wait func(*Ticket) error) chan error {
+			done := make(chan error, 1)
+			go func() { done <- wait(open(t.Context(), p, "1")) }()
+			synctest.Wait()
+			require.Empty(t, done)
+			return done
+		}
+		first := start((*Ticket).AcquireWorker)
+		large := start(func(ticket *Ticket) error { return ticket.Take(Planned, 1<<20) })
+		last := start((*Ticket).AcquireWorker)
 
+		begin := time.Now()
 		earlier.Close()
-		require.NoError(t, <-done)
+		require.NoError(t, <-first)
+		require.NoError(t, <-last)
+		require.Zero(t, time.Since(begin))
+		require.ErrorIs(t, <-large, errNoMemory)
 	})
 }
 
