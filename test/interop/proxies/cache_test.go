@@ -89,6 +89,9 @@ func TestWatchesAndBlockingReadsPassVarnish(t *testing.T) {
 		for _, w := range watches {
 			testkit.Eventually(t, "the first state", func() error { return w.reaches(number) })
 		}
+		testkit.Until(t, "the reads to block", func() bool {
+			return n.MustMetric("konsul_http_waiting") == float64(len(watches)+len(reads))
+		})
 		index = commit(number + 1)
 		for _, w := range watches {
 			testkit.Eventually(t, "the change", func() error { return w.reaches(number + 1) })
