@@ -70,9 +70,11 @@ func TestCommandsWaitForASlotUntilTheirTimeout(t *testing.T) {
 		})
 	}
 	// The slots stay taken for longer than the 10 s for which a command retries other failures.
+	// The error is not checked, because on a slow machine the timeout can end the last attempt.
+	begin := time.Now()
 	o := execute(t, "", "kv", "undo", "--yes", fmt.Sprint(undone), "--timeout", "13s")
-	assert.Equal(t, 1, o.code)
-	assert.Contains(t, o.stderr, "at the same time; nothing was changed: try again")
+	assert.Equal(t, 1, o.code, o.stderr)
+	assert.Greater(t, time.Since(begin), 10*time.Second, o.stderr)
 
 	release()
 	waiting.Wait()

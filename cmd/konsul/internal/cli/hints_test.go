@@ -93,6 +93,13 @@ func TestAdvice(t *testing.T) {
 	}
 }
 
+func TestAdviceForABusyNode(t *testing.T) {
+	err := cli.Explain("kv undo 7", &client.Error{Status: 429, Code: "overloaded", Message: "too many undos", Op: -1})
+	if want := "kv undo 7: too many undos; nothing was changed: try again"; err.Error() != want {
+		t.Errorf("got %q, want %q", err, want)
+	}
+}
+
 // TestAWriteWithoutAResponse checks that the write is repeated at the next address with the same
 // key.
 func TestAWriteWithoutAResponse(t *testing.T) {
