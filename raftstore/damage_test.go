@@ -212,6 +212,28 @@ func TestACutOffLogBesideALostEngine(t *testing.T) {
 	})
 }
 
+// With an old vote file, the node could vote twice in one term.
+func TestAVoteFileThatIsOlderThanTheLog(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := raftstoretest.New(t, 1)
+		n := c.Nodes[0]
+		path := filepath.Join(n.Config.DataDir, "raft", "vote.json")
+		old, err := os.ReadFile(path)
+		require.NoError(t, err)
+		require.NoError(t, restart(t, n, func(string) {}))
+		c.Leader().MustPut("k", "of a later term")
+
+		err = restart(t, n, func(string) { write(t, path, string(old)) })
+		require.ErrorIs(t, err, raftstore.ErrDamaged)
+		require.ErrorContains(t, err, path)
+
+		_, err = offline.Recover(t.Context(), n.Config, "", "", func(offline.Recovery) error { return nil })
+		require.NoError(t, err)
+		n.Start()
+		require.Equal(t, "of a later term", c.Leader().MustGet("k"))
+	})
+}
+
 // offsetOf returns where a file has text.
 func offsetOf(t *testing.T, path, text string) int64 {
 	t.Helper()

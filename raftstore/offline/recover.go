@@ -94,6 +94,11 @@ func Recover(
 	if err := errors.Join(r.ID.SetRemoved(false), r.ID.SetDiverged(""), r.ID.SetCaughtUp(plan.Index)); err != nil {
 		return plan, err
 	}
+	if plan.Term > r.Log.Stable.Term() { // a start would refuse such an old vote file
+		if err := r.Log.SetTerm(plan.Term); err != nil {
+			return plan, fmt.Errorf("storing the Raft term: %w", err)
+		}
+	}
 	failpoint.Hit("recover.after-begin")
 	err = r.applyLog(ctx, plan.Index)
 	if failed, ok := errors.AsType[*entryError](err); ok {

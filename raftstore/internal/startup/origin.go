@@ -3,6 +3,7 @@ package startup
 import (
 	"errors"
 	"fmt"
+	"path/filepath"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -83,6 +84,9 @@ func (d *decision) run() (Origin, error) {
 		return out, fmt.Errorf("%w: there is a snapshot up to index %d, but the raft log is gone: put %s back, or %s",
 			datadir.ErrDamaged, snapIndex, d.log.Dir, datadir.RecoverySteps(d.DataDir))
 	}
+	if err := d.checkTerm(found.meta); err != nil {
+		return out, err
+	}
 	cp, err := d.checkpoint()
 	if err != nil {
 		return out, err
@@ -142,6 +146,22 @@ func (d *decision) checkEnd(checkpoint, end uint64) error {
 	return fmt.Errorf("%w: this node has applied entries up to %d, but the raft log and the snapshots end at %d: "+
 		"put %s back, or %s",
 		datadir.ErrDamaged, checkpoint, end, d.log.Dir, datadir.RecoverySteps(d.DataDir))
+}
+
+// checkTerm refuses a vote file that is older than the log or the snapshot, which may be nil. Raft
+// stores a term before any entry of that term, so this node has lost votes, and could vote twice in
+// one term.
+func (d *decision) checkTerm(snapshot *raft.SnapshotMeta) error {
+	lastTerm := d.log.TermOf(d.last)
+	if snapshot != nil {
+		lastTerm = max(lastTerm, snapshot.Term)
+	}
+	if d.term >= lastTerm || d.forRecovery {
+		return nil
+	}
+	return fmt.Errorf("%w: this node has an entry of term %d, but %s has only term %d: put the newer file back, or %s",
+		datadir.ErrDamaged, lastTerm, filepath.Join(d.log.Dir, datadir.VoteFile), d.term,
+		datadir.RecoverySteps(d.DataDir))
 }
 
 // trustEngine reports whether the engine has everything up to a point from which raft can continue:
