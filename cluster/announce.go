@@ -16,6 +16,7 @@ import (
 func (m *Manager) announceLoop(ctx context.Context) {
 	lastContact := time.Now()
 	hasLeader := false
+	var acceptedAt time.Time // when a leader last accepted an announcement over HTTP
 	for {
 		elected := m.store.LeaderChanges()
 		wait := m.time.announce
@@ -30,6 +31,7 @@ func (m *Manager) announceLoop(ctx context.Context) {
 			wait = m.time.idle
 		case hasLeader:
 			m.redirector.dropRedirects()
+			acceptedAt = time.Time{}
 			if m.announce(ctx) {
 				wait = m.time.idle
 			}
@@ -40,7 +42,7 @@ func (m *Manager) announceLoop(ctx context.Context) {
 				m.bootstrapper.notifyMembers(ctx, v)
 			}
 			if time.Since(lastContact) > m.time.lost && !m.onlyVoter() {
-				m.announceOverHTTP(ctx)
+				acceptedAt = m.announceOverHTTP(ctx, acceptedAt)
 			}
 		}
 		if pauseOr(ctx, wait, elected, nil) != nil {
@@ -93,9 +95,16 @@ func (m *Manager) announce(ctx context.Context) (settled bool) {
 // this one: the leader cannot find a node whose Raft address has changed, and does not contact a
 // removed one. A node that knows the leader forwards it. There may be no leader because a majority
 // has moved, so it also looks for the members among the nodes that respond.
-func (m *Manager) announceOverHTTP(ctx context.Context) {
+//
+// last and the result are the times at which a leader last accepted the announcement. If that has
+// not helped, the cause is another one, such as a disk that hangs. The leader logs each
+// announcement, so the next one follows only after timing.repeat.
+func (m *Manager) announceOverHTTP(ctx context.Context, last time.Time) time.Time {
 	nodes := m.finder.discoverQuietly(ctx, m.knownAPIs()).nodes
 	defer m.redirector.findMoved(ctx, nodes) // last, because it waits for old addresses
+	if time.Since(last) < m.time.repeat {
+		return last
+	}
 	for _, s := range nodes {
 		if !s.status.HasState || s.status.LeaderID == "" {
 			continue
@@ -106,9 +115,10 @@ func (m *Manager) announceOverHTTP(ctx context.Context) {
 		}
 		accepted := m.announceTo(ctx, s)
 		if accepted || m.store.Removed() {
-			return
+			return time.Now()
 		}
 	}
+	return last
 }
 
 // announceTo sends the announcement through s, and reports whether a leader has accepted it. A

@@ -101,7 +101,7 @@ type timing struct {
 	idle      time.Duration // interval of both checks when there is nothing to do
 	lost      time.Duration // time without a leader after which announcements go over HTTP
 	forward   time.Duration // how long a forwarded operation waits for a leader
-	repeat    time.Duration // minimum interval between equal log lines
+	repeat    time.Duration // minimum interval between equal log lines, also those that a request causes
 	alarm     time.Duration // the same for problems that need an operator
 	// the same for an address that does not respond; the first line comes after a fifth of this
 	// interval

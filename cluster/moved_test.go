@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -204,5 +205,36 @@ func TestOnlyTheMemberItselfIsFoundAtANewAddress(t *testing.T) {
 
 		defer run(status.Address, member).Close()
 		testkit.Until(t, "the member to be found", found)
+	})
+}
+
+// No leader reaches the node, although its address is right. A disk that hangs has the same effect.
+func TestAnAcceptedAnnouncementIsRepeatedOnlyOnceAMinute(t *testing.T) {
+	testkit.Long(t)
+	bubble.Test(t, func(t *testing.T) {
+		var deaf atomic.Bool
+		var announcements atomic.Int32
+		count := func(s *http.Server) {
+			handler := s.Handler
+			s.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				if r.URL.Path == "/cluster/join" {
+					announcements.Add(1)
+				}
+				handler.ServeHTTP(w, r)
+			})
+		}
+		refuseConnections := func(cfg *raftstore.Config) {
+			if deaf.Load() {
+				cfg.Wrap = func(net.Conn, string) (net.Conn, error) { return nil, net.ErrClosed }
+			}
+		}
+		c := clustertest.Started(t, clustertest.Options{Server: count, Store: refuseConnections})
+		n := c.Followers()[0]
+		n.Stop()
+		deaf.Store(true)
+		announcements.Store(0)
+		n.Start()
+		time.Sleep(70 * time.Second)
+		require.EqualValues(t, 2, announcements.Load())
 	})
 }
