@@ -101,7 +101,8 @@
 //
 // The client leaves a node after about a second if that node hangs, has no leader or is not ready,
 // and another node does better. Watches and blocking reads follow. A waiting write without an
-// idempotency key may then return [ErrOutcomeUnknown]. While all nodes are slow, calls wait.
+// idempotency key may then return [ErrOutcomeUnknown]. While all nodes are slow, calls wait, and
+// after a slow response the client leaves a node up to 3 s later.
 //
 // A DNS name stands for all its IP addresses, of which each client uses up to 16 in its own random
 // order. The certificates of the nodes must have the name. The client looks a name up again every

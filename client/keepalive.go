@@ -108,7 +108,7 @@ func (r *Registration) Close(ctx context.Context) error {
 	return nil
 }
 
-// end ends the heartbeats and waits for the last one.
+// end ends the heartbeats, and waits for a registration in progress.
 func (r *Registration) end() {
 	r.cancel()
 	r.beating.Lock()
@@ -131,7 +131,7 @@ func (r *Registration) run(sent time.Time) {
 	for failures := 0; sleep.For(r.ctx, wait) == nil; {
 		sent = time.Now()
 		every := r.every()
-		again, err := r.beat(every)
+		again, err := r.beat()
 		if again != nil {
 			r.options.OnRegister(*again)
 		}
@@ -147,22 +147,20 @@ func (r *Registration) run(sent time.Time) {
 	}
 }
 
-// beat sends one heartbeat, or registers the instance again if it is lost. Its timeout leaves time
-// for another node if one hangs. Registering every time would be simpler, but would overwrite a
-// successor with the same id.
-func (r *Registration) beat(within time.Duration) (again *RegisterResult, err error) {
+// beat sends one heartbeat, or registers the instance again if it is lost. Registering every time
+// would be simpler, but would overwrite a successor with the same id.
+func (r *Registration) beat() (again *RegisterResult, err error) {
 	r.beating.Lock()
 	defer r.beating.Unlock()
-	ctx, cancel := context.WithTimeout(r.ctx, max(within, time.Second))
-	defer cancel()
-	lost, err := r.renew(ctx)
+	registered := r.registered
+	lost, err := apicall.Hedge(max(r.every(), time.Second), func() (bool, error) { return r.renew(registered) })
 	if !lost {
 		return nil, err
 	}
 	for {
 		var meta Meta
 		now := r.service.Load()
-		result, err := r.client.register(ctx, *now, WithMeta(&meta))
+		result, err := r.client.register(r.ctx, *now, WithMeta(&meta))
 		if err != nil {
 			return nil, err
 		}
@@ -176,11 +174,11 @@ func (r *Registration) beat(within time.Duration) (again *RegisterResult, err er
 // renew sends a heartbeat, and reports whether the cluster has lost the registration. The heartbeat
 // can succeed nevertheless: a restore, or an import into a new cluster, may bring back an instance
 // with the same id and the address of an earlier process.
-func (r *Registration) renew(ctx context.Context) (lost bool, err error) {
+func (r *Registration) renew(registered Meta) (lost bool, err error) {
 	var meta Meta
-	renewed, err := r.client.heartbeat(ctx, r.Name, r.ID, &meta)
+	renewed, err := r.client.heartbeat(r.ctx, r.Name, r.ID, &meta, true)
 	if err != nil {
 		return errors.Is(err, ErrServiceExpired) || errors.Is(err, ErrServiceNotFound), err
 	}
-	return meta.Cluster != r.registered.Cluster || renewed.RestoreIndex > r.registered.Index, nil
+	return meta.Cluster != registered.Cluster || renewed.RestoreIndex > registered.Index, nil
 }

@@ -55,13 +55,9 @@ func (k *keeper) run(sent time.Time) {
 	wait := time.Until(sent.Add(k.ttl / 3))
 	for failures := 0; sleep.For(k.ctx, wait) == nil; {
 		sent = time.Now()
-		// Leave time for another node if one hangs.
-		ctx, cancel := context.WithTimeout(k.ctx, k.ttl/3)
-		err := k.client.RenewSession(ctx, k.id)
-		cancel()
+		_, err := apicall.Hedge(k.ttl/3, func() (struct{}, error) { return struct{}{}, k.renew() })
 		switch {
 		case err == nil:
-			k.extend(sent.Add(k.ttl))
 			failures = 0
 			wait = time.Until(sent.Add(k.ttl / 3))
 		case errors.Is(err, ErrSessionNotFound):
@@ -74,11 +70,19 @@ func (k *keeper) run(sent time.Time) {
 	}
 }
 
-func (k *keeper) extend(until time.Time) {
+// renew sends one renewal, and extends the session's validity if it succeeds, however late.
+func (k *keeper) renew() error {
+	until := time.Now().Add(k.ttl)
+	if err := k.client.renewSession(k.ctx, k.id, true); err != nil {
+		return err
+	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.until = until
-	k.timer.Reset(time.Until(until))
+	if until.After(k.until) { // a later renewal may have returned first
+		k.until = until
+		k.timer.Reset(time.Until(until))
+	}
+	return nil
 }
 
 // expire is called by the timer. The session may have been renewed meanwhile.

@@ -109,16 +109,17 @@ func (c *Client) register(ctx context.Context, s Service, options ...WriteOption
 // register it again. ErrServiceNotFound: it was never registered, or deregistered. KeepAlive sends
 // heartbeats and registers the instance again.
 func (c *Client) Heartbeat(ctx context.Context, name, id string) error {
-	_, err := c.heartbeat(ctx, name, id, nil)
+	_, err := c.heartbeat(ctx, name, id, nil, false)
 	return err
 }
 
-func (c *Client) heartbeat(ctx context.Context, name, id string, meta *Meta) (wire.Renewed, error) {
+func (c *Client) heartbeat(ctx context.Context, name, id string, meta *Meta, hedged bool) (wire.Renewed, error) {
 	path, err := servicePath(name)
 	if err != nil {
 		return wire.Renewed{}, err
 	}
 	req := &request{Method: http.MethodPut, Path: path + "/heartbeat", Harmless: true, Meta: (*apicall.Meta)(meta)}
+	req.Hedged = hedged
 	req.setID(id)
 	return fetch[wire.Renewed](ctx, c, req)
 }

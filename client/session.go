@@ -63,11 +63,16 @@ func (c *Client) CreateSession(ctx context.Context, s SessionSpec, options ...Wr
 
 // RenewSession renews the TTL of a session; ErrSessionNotFound if it has ended.
 func (c *Client) RenewSession(ctx context.Context, id string) error {
+	return c.renewSession(ctx, id, false)
+}
+
+// renewSession is RenewSession with a value for Request.Hedged.
+func (c *Client) renewSession(ctx context.Context, id string, hedged bool) error {
 	path, err := sessionPath(id)
 	if err != nil {
 		return err
 	}
-	return c.call(ctx, &request{Method: http.MethodPut, Path: path + "/renew", Harmless: true}, nil)
+	return c.call(ctx, &request{Method: http.MethodPut, Path: path + "/renew", Harmless: true, Hedged: hedged}, nil)
 }
 
 // DestroySession ends a session: its keys are released or deleted, and the lock delay

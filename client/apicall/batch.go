@@ -22,8 +22,12 @@ import (
 const (
 	maxInFlight = 2
 	// slowAfter is the time after which a request no longer counts as in flight. So a large value
-	// or a dead connection delays other calls only that long.
+	// or a dead connection delays other calls only briefly.
 	slowAfter = 50 * time.Millisecond
+	// maxSlowDoublings bounds how often slowAfter doubles, which it does for each slow request that
+	// has not ended. Otherwise a slow node would get ever more requests and connections, when it
+	// needs the batches most.
+	maxSlowDoublings = 4
 	// A batch that reaches one of these bounds goes at once.
 	maxBatchCalls = 256
 	maxBatchBytes = 256 << 10
@@ -49,6 +53,7 @@ type queueKey struct {
 type queue struct {
 	key      queueKey
 	inFlight int
+	slow     int    // the requests that have not ended, but no longer count as in flight
 	next     *batch // nil if no call waits
 }
 
@@ -204,26 +209,31 @@ func (b *batch) withdraw(call *batchedCall) {
 	}
 }
 
-// takeSlot counts a request as in flight until release, or for slowAfter. The caller holds mu.
+// takeSlot counts a request as in flight until release, or until it is slow. The caller holds mu.
 func (b *batcher) takeSlot(q *queue) (release func()) {
 	q.inFlight++
-	slow := time.AfterFunc(slowAfter, func() { b.freeSlot(q) })
+	doublings := min(max(q.slow, 0), maxSlowDoublings) // a release may overtake its timer
+	slow := time.AfterFunc(slowAfter<<doublings, func() { b.count(q, -1, +1) })
 	return func() {
 		stopped := slow.Stop()
 		if stopped {
-			b.freeSlot(q)
+			b.count(q, -1, 0)
+		} else {
+			b.count(q, 0, -1)
 		}
 	}
 }
 
-func (b *batcher) freeSlot(q *queue) {
+// count changes the numbers of a queue's requests, and sends the next batch if a slot is free.
+func (b *batcher) count(q *queue, inFlight, slow int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	q.inFlight--
+	q.inFlight += inFlight
+	q.slow += slow
 	switch {
 	case q.next != nil && q.inFlight < maxInFlight:
 		b.sendNext(q)
-	case q.inFlight == 0:
+	case q.inFlight == 0 && q.slow == 0:
 		delete(b.queues, q.key)
 	}
 }

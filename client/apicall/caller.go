@@ -168,6 +168,13 @@ func NewLimited(cfg Config, limits Limits) (*Caller, error) {
 	return c, nil
 }
 
+// WithTimeout returns a Caller with another Config.Timeout. It shares everything else with c.
+func (c *Caller) WithTimeout(d time.Duration) *Caller {
+	other := *c
+	other.timeout = d
+	return &other
+}
+
 // Node returns a Caller of one address only, with the same settings, token and connections. If c
 // uses HTTPS for any of its addresses, an address without a scheme means HTTPS.
 func (c *Caller) Node(address string) (*Caller, error) {

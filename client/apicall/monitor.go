@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/neogan74/konsul/internal/clock/sleep"
@@ -23,7 +24,7 @@ func isNodeFault(err error) bool {
 
 // check is a test that runs periodically while a request waits for a node.
 type check struct {
-	// every is the time before the first run, and between runs.
+	// every is the time between runs, and the least time before the first; see firstRun.
 	every time.Duration
 	// run returns the fault of a node, if it has one, and the node to use instead.
 	run func(*Caller, context.Context, *endpoint) (instead *endpoint, fault error)
@@ -45,6 +46,9 @@ const settleTime = 5 * time.Second
 
 // monitors has the running checks of a client. All requests that wait for one node share them.
 type monitors struct {
+	// latency is how long the last ordinary request has waited for its response, as a time.Duration.
+	latency atomic.Int64
+
 	mu      sync.Mutex
 	running map[monitorKey]*monitor
 	// notReady is the last node whose requests have ended with errNodeNotReady, at notReadyAt.
@@ -65,10 +69,11 @@ type monitor struct {
 
 // waiting is a request that waits for a node.
 type waiting struct {
-	caller     *Caller
-	repeatable bool
-	cancel     context.CancelCauseFunc
-	over       bool // guarded by monitors.mu
+	caller *Caller
+	// mayMove is set if the request leaves a node that is merely not ready.
+	mayMove bool
+	cancel  context.CancelCauseFunc
+	over    bool // guarded by monitors.mu
 }
 
 // monitorAttempt runs the checks that suit a request until done is called.
@@ -93,8 +98,8 @@ func (c *Caller) monitorAttempt(address *endpoint, req *Request, cancel context.
 // the request through cancel; see monitors.report. A fast request costs only a timer.
 func (c *Caller) monitor(ch *check, address *endpoint, req *Request, cancel context.CancelCauseFunc) (done func()) {
 	key := monitorKey{address, ch}
-	w := &waiting{caller: c, repeatable: req.repeatable(), cancel: cancel}
-	timer := time.AfterFunc(ch.every, func() { c.monitors.join(key, w) })
+	w := &waiting{caller: c, mayMove: req.repeatable() && !req.Hedged, cancel: cancel}
+	timer := time.AfterFunc(c.monitors.firstRun(ch), func() { c.monitors.join(key, w) })
 	return func() {
 		stopped := timer.Stop()
 		if !stopped {
@@ -102,6 +107,17 @@ func (c *Caller) monitor(ch *check, address *endpoint, req *Request, cancel cont
 		}
 	}
 }
+
+// firstRun returns how long a request waits before a check begins. A request is not suspect while it
+// is about as slow as the last one: in a slow cluster, chance decides which node's probe returns
+// first, and each request that ends must be repeated.
+func (s *monitors) firstRun(ch *check) time.Duration {
+	usual := time.Duration(s.latency.Load())
+	return max(ch.every, min(2*usual, maxFirstRun))
+}
+
+// maxFirstRun bounds the time for which a client that has seen a slow response ignores a fault.
+const maxFirstRun = 3 * time.Second
 
 // join adds a request. The first one starts the monitor.
 func (s *monitors) join(key monitorKey, w *waiting) {
@@ -150,8 +166,8 @@ func (s *monitors) run(ctx context.Context, c *Caller, key monitorKey) {
 // report moves later calls away from a faulty node. It ends the requests of the check that has
 // found the fault, and the node's watches and blocking reads.
 //
-// A node that is merely not ready may still finish a write, so it keeps those that cannot be
-// repeated.
+// A node that is merely not ready may still finish a write, so it keeps those that are hedged or
+// cannot be repeated.
 func (s *monitors) report(key monitorKey, instead *endpoint, fault error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -167,7 +183,7 @@ func (s *monitors) report(key monitorKey, instead *endpoint, fault error) {
 		}
 		for w := range m.waiting {
 			w.caller.current.CompareAndSwap(key.address, instead)
-			if !mayFinish || (w.repeatable && !settling) {
+			if !mayFinish || (w.mayMove && !settling) {
 				w.cancel(fault)
 			}
 		}

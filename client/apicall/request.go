@@ -43,6 +43,9 @@ type Request struct {
 	Keyable        bool
 	// Harmless marks a write that may be applied twice, such as a heartbeat.
 	Harmless bool
+	// Hedged marks a Harmless write that runs within Hedge. It stays at a node that is merely not
+	// ready, where it may still succeed; the second call goes to another node.
+	Hedged bool
 	// NoBackoff returns ErrOverloaded and ErrDiskFull at once, for a caller that has other work,
 	// or for a request that would do harm later.
 	NoBackoff bool
@@ -239,6 +242,9 @@ func (c *Caller) attempt(ctx context.Context, address *endpoint, req *Request) (
 		return nil, failed
 	}
 	defer httpResp.Body.Close()
+	if !req.long() && httpResp.StatusCode < http.StatusInternalServerError {
+		c.monitors.latency.Store(int64(time.Since(begin)))
+	}
 	resp, failed := c.readResponse(ctx, httpResp, address, req)
 	if failed != nil {
 		failed.describeTimeout(time.Since(begin))

@@ -30,6 +30,7 @@ import (
 	"github.com/neogan74/konsul/consul/hostagent"
 	v1 "github.com/neogan74/konsul/consul/v1"
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
@@ -268,6 +269,8 @@ type host struct {
 
 	network *http.Transport
 	cut     atomic.Bool // its packets to the servers are lost
+	// renewalDelay is added to each renewal of its lease on the way to a server, as a time.Duration.
+	renewalDelay atomic.Int64
 
 	mu   sync.Mutex
 	sent []exchange
@@ -362,6 +365,11 @@ func (h *host) RoundTrip(r *http.Request) (*http.Response, error) {
 	if h.cut.Load() {
 		<-r.Context().Done()
 		return nil, context.Cause(r.Context())
+	}
+	if r.Method == http.MethodPut && strings.HasPrefix(r.URL.Path, "/hosts/") {
+		if err := sleep.For(r.Context(), time.Duration(h.renewalDelay.Load())); err != nil {
+			return nil, err
+		}
 	}
 	resp, err := h.network.RoundTrip(r)
 	if err != nil || strings.HasPrefix(r.URL.Path, "/v1") {

@@ -25,7 +25,7 @@ import (
 )
 
 const (
-	// renewEvery leaves time to try two servers that hang before the lease expires.
+	// renewEvery leaves time for a second renewal before the lease expires, if one hangs.
 	renewEvery = catalog.HostTTL / 3
 	// retryEvery is the mean pause after a failure.
 	retryEvery = time.Second
@@ -374,7 +374,11 @@ func (s *syncer) renew(ctx context.Context, revive bool) error {
 	begin := time.Now()
 	s.renewal.Revive = revive
 	s.renewAt = begin // after a failure the renewal stays due
-	state, err := s.servers.WithToken(s.tokens.Load().Agent).RenewHost(ctx, s.store.node.Name, s.renewal)
+	servers := s.servers.WithToken(s.tokens.Load().Agent).WithTimeout(catalog.HostTTL)
+	renewal := s.renewal
+	state, err := apicall.Hedge(renewEvery, func() (hostapi.HostState, error) {
+		return servers.RenewHost(ctx, s.store.node.Name, renewal)
+	})
 	if errors.Is(err, apicall.ErrHostConflict) && s.renewal.Version != 0 {
 		s.renewal.Version = 0 // the registry has lost the host, so it must register again
 		return s.renew(ctx, false)

@@ -96,6 +96,18 @@ func TestFailuresOfServersExpireNoHost(t *testing.T) {
 	})
 }
 
+func TestSlowRenewalsExpireNoHost(t *testing.T) {
+	run(t, options{}, func(t *testing.T, f *fleet) {
+		h := f.startHost("a")
+		h.register("web")
+		session := h.session()
+		h.renewalDelay.Store(int64(6 * time.Second))
+		time.Sleep(30 * time.Second)
+		assert.Equal(t, "a/web", f.passing("web"))
+		assert.True(t, f.hasSession(session))
+	})
+}
+
 func TestRegistrationsWhileTheServersAreDown(t *testing.T) {
 	run(t, options{}, func(t *testing.T, f *fleet) {
 		h, late := f.startHost("a"), f.newHost("late")

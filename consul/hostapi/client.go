@@ -40,6 +40,9 @@ func (c *Client) WithConnectionsOf(owner *Client) *Client {
 	return &Client{c.Caller.WithConnectionsOf(owner.Caller)}
 }
 
+// WithTimeout is [apicall.Caller.WithTimeout] for a Client.
+func (c *Client) WithTimeout(d time.Duration) *Client { return &Client{c.Caller.WithTimeout(d)} }
+
 // Access returns the rules that apply to the client's requests, with or without a token. A cluster
 // without tokens responds with the rules of the policy management. ErrOverloaded is not retried.
 func (c *Client) Access(ctx context.Context) (access wire.Access, err error) {
@@ -50,9 +53,9 @@ func (c *Client) Access(ctx context.Context) (access wire.Access, err error) {
 
 // RenewHost registers a host and renews its lease. It needs write access to the host.
 // ErrHostConflict means that another node has the name or the id, or that the host is not
-// registered.
+// registered. Call it within apicall.Hedge.
 func (c *Client) RenewHost(ctx context.Context, name string, in HostRenewal) (state HostState, err error) {
-	req := &apicall.Request{Method: http.MethodPut, Path: hostPath(name), Document: in, Harmless: true}
+	req := &apicall.Request{Method: http.MethodPut, Path: hostPath(name), Document: in, Harmless: true, Hedged: true}
 	err = c.Call(ctx, req, &state)
 	return state, err
 }
