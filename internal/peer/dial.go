@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
 	"time"
 
 	"github.com/neogan74/konsul/internal/security/nodetls"
@@ -87,6 +88,20 @@ func (d *Dialer) dialNode(ctx context.Context, id, addr string, kind Kind) (net.
 			ErrWrongNode, addr, found, id)
 	}
 	return conn, nil
+}
+
+// IsListening reports whether a process listens at addr, even one that is paused or would refuse
+// this node's handshake. It returns false if the connection fails or does not open before the
+// deadline of ctx. A proxy may accept a connection for a process that has exited, and then closes
+// it. So the result is true only if the connection stays open until that deadline.
+func (d *Dialer) IsListening(ctx context.Context, addr string) bool {
+	conn, err := d.connect(ctx, addr)
+	if err != nil {
+		return false
+	}
+	defer conn.Close()
+	_, err = conn.Read(make([]byte, 1)) // a node sends nothing before the caller's handshake
+	return err == nil || errors.Is(err, os.ErrDeadlineExceeded)
 }
 
 // formOver is Dial for KindForming over a connection to addr that is open already.

@@ -339,3 +339,21 @@ func TestSilentConnectionsBlockNoNode(t *testing.T) {
 type nearDeadline struct{ context.Context }
 
 func (nearDeadline) Deadline() (time.Time, bool) { return time.Now().Add(50 * time.Millisecond), true }
+
+func TestANodeThatWouldRefuseTheHandshakeIsListening(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		l := node(t, "another cluster")
+		isListening := func() bool {
+			ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+			defer cancel()
+			return client(t, "c").dialer.IsListening(ctx, l.Addr().String())
+		}
+		if !isListening() {
+			t.Error("a node that runs is not listening")
+		}
+		_ = l.Close()
+		if isListening() {
+			t.Error("a node that has stopped is listening")
+		}
+	})
+}
