@@ -20,7 +20,7 @@ func TestAClusterFormsOnASlowNetwork(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, clustertest.Options{
 			Store: func(sc *raftstore.Config) {
-				sc.Heartbeat, sc.Election, sc.LeaderLease = timeout, timeout, timeout
+				sc.Heartbeat, sc.Election = timeout, timeout
 				sc.Wrap = func(conn net.Conn, dialled string) (net.Conn, error) {
 					if dialled != "" {
 						time.Sleep(connecting)

@@ -83,11 +83,10 @@ raft:
   snapshot_interval: 30s             # [KONSUL_RAFT_SNAPSHOT_INTERVAL] how often to check
   trailing_logs: 10240               # [KONSUL_RAFT_TRAILING_LOGS]
   snapshot_retention: 2              # [KONSUL_RAFT_SNAPSHOT_RETENTION]
-  # A leader that is silent for one to two heartbeat timeouts is replaced. Raise all three together on
-  # slow or distant networks.
-  heartbeat_timeout: 500ms           # [KONSUL_RAFT_HEARTBEAT_TIMEOUT]
-  election_timeout: 500ms            # [KONSUL_RAFT_ELECTION_TIMEOUT] at least heartbeat_timeout
-  leader_lease_timeout: 500ms        # [KONSUL_RAFT_LEADER_LEASE_TIMEOUT] at most heartbeat_timeout
+  # A leader that is silent for heartbeat_timeout is replaced; one that has exited is replaced at
+  # once. On a noisy host or a slow network, raise only heartbeat_timeout.
+  heartbeat_timeout: 1s              # [KONSUL_RAFT_HEARTBEAT_TIMEOUT]
+  election_timeout: 1s               # [KONSUL_RAFT_ELECTION_TIMEOUT] raised to heartbeat_timeout
   commit_timeout: 50ms               # [KONSUL_RAFT_COMMIT_TIMEOUT]
   max_append_entries: 512            # [KONSUL_RAFT_MAX_APPEND_ENTRIES] at most 1024
 

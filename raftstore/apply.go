@@ -140,6 +140,11 @@ func (w *writer) applyAnywhere(ctx context.Context, p *Proposal, data []byte) (*
 		if err := w.guard.admit(data); err != nil {
 			return nil, err
 		}
+		// The fault that has ended this node's leadership may also block forwarding. So its clients
+		// are sent to other nodes for a moment, even if the next leader is known.
+		if w.candidacy.steppedDownWithin(w.cfg.Heartbeat / 2) {
+			return nil, errSteppedDown
+		}
 		changed := w.leader.LeaderChanges()
 		res, err := w.tryApply(ctx, p, data)
 		if err == nil || !mayRetry(err) || !time.Now().Before(deadline) {
@@ -157,12 +162,14 @@ func (w *writer) applyAnywhere(ctx context.Context, p *Proposal, data []byte) (*
 	}
 }
 
+var errSteppedDown = fmt.Errorf("%w: it has stepped down because it committed nothing: use another node", ErrNotReady)
+
 // mayAwaitLeader returns ErrNotReady if a write should go to another node instead of waiting here
 // for an election. A stalled node cannot store the next leader's term, and the fault that has just
 // ended a leadership may also block forwarding.
 func (w *writer) mayAwaitLeader() error {
 	if w.candidacy.justSteppedDown() {
-		return fmt.Errorf("%w: it has stepped down because it committed nothing: use another node", ErrNotReady)
+		return errSteppedDown
 	}
 	return w.Stalled()
 }

@@ -18,7 +18,6 @@ func production(_ int, c *raftstore.Config) {
 	d := raftstore.Config{}
 	c.Heartbeat = d.Heartbeat
 	c.Election = d.Election
-	c.LeaderLease = d.LeaderLease
 	c.CommitTimeout = d.CommitTimeout
 	c.SegmentSize = d.SegmentSize
 	c.Badger = d.Badger

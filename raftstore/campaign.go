@@ -52,15 +52,16 @@ func (c *candidacy) mayCampaign(asked bool) bool {
 }
 
 // justSteppedDown reports whether the others may still be electing this node's successor.
-func (c *candidacy) justSteppedDown() bool {
-	since, ever := c.steppedDown.Since()
-	return ever && since < 2*c.stallLimit()
-}
+func (c *candidacy) justSteppedDown() bool { return c.steppedDownWithin(2 * c.stallLimit()) }
 
 // awaitsSlowElection extends justSteppedDown; see progressWatch.abstention.
 func (c *candidacy) awaitsSlowElection() bool {
+	return c.steppedDownWithin(time.Duration(c.abstainFor.Load()))
+}
+
+func (c *candidacy) steppedDownWithin(d time.Duration) bool {
 	since, ever := c.steppedDown.Since()
-	return ever && since < time.Duration(c.abstainFor.Load())
+	return ever && since < d
 }
 
 // appendFailed reports whether the last append to the log has failed, within Config.StallTimeout.

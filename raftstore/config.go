@@ -47,12 +47,16 @@ type Config struct {
 	// InMemory keeps nothing on disk: a cluster of one, for tests and trials.
 	InMemory bool
 
-	// Heartbeat: a follower without contact to the leader for this long starts an election
-	// (500 ms); the leader sends heartbeats ten times as often. Election is the time limit of
-	// the first attempt on a fast disk (500 ms). LeaderLease: a leader that reaches no majority for
-	// this long steps down (500 ms). CommitTimeout: an idle leader repeats its commit index after
-	// one to two times this interval (50 ms).
-	Heartbeat, Election, LeaderLease, CommitTimeout time.Duration
+	// Heartbeat is the time after which silence counts as a failure (1 s): a follower without
+	// contact to the leader starts an election, and a leader that reaches no majority steps down.
+	// The leader sends five to ten heartbeats in this time.
+	Heartbeat time.Duration
+	// Election is the time limit of the first attempt of an election on a fast disk (1 s). It is
+	// raised to Heartbeat if it is less.
+	Election time.Duration
+	// CommitTimeout: an idle leader repeats its commit index after one to two times this interval
+	// (50 ms).
+	CommitTimeout time.Duration
 	// RequestTimeout bounds a write or read whose context has no deadline (10 s).
 	RequestTimeout time.Duration
 	// ElectionWait bounds how long a request waits for a leader to appear (5 s).
@@ -128,9 +132,8 @@ func (c Config) withDefaults() Config {
 	c.SnapshotInterval = cmp.Or(c.SnapshotInterval, 30*time.Second)
 	c.TrailingLogs = cmp.Or(c.TrailingLogs, 10240)
 	c.SnapshotRetention = cmp.Or(c.SnapshotRetention, 2)
-	c.Heartbeat = cmp.Or(c.Heartbeat, 500*time.Millisecond)
-	c.Election = cmp.Or(c.Election, max(500*time.Millisecond, c.Heartbeat))
-	c.LeaderLease = cmp.Or(c.LeaderLease, min(500*time.Millisecond, c.Heartbeat))
+	c.Heartbeat = cmp.Or(c.Heartbeat, time.Second)
+	c.Election = max(cmp.Or(c.Election, time.Second), c.Heartbeat)
 	c.CommitTimeout = cmp.Or(c.CommitTimeout, 50*time.Millisecond)
 	c.MaxAppendEntries = cmp.Or(c.MaxAppendEntries, 512)
 	c.QueueDepth = cmp.Or(c.QueueDepth, 4096)

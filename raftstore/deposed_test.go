@@ -69,9 +69,9 @@ func TestADeposedLeaderDoesNotVouchForItsLog(t *testing.T) {
 			cfg.BindAddr = bubble.Addr(t)
 			switch i {
 			case 0: // it does not look at the clock while it is "paused"
-				cfg.Heartbeat, cfg.Election, cfg.LeaderLease = 10*time.Second, 10*time.Second, 10*time.Second
+				cfg.Heartbeat, cfg.Election = 10*time.Second, 10*time.Second
 			case 3: // it has long timeouts
-				cfg.Heartbeat, cfg.Election, cfg.LeaderLease = 20*time.Second, 20*time.Second, 20*time.Second
+				cfg.Heartbeat, cfg.Election = 20*time.Second, 20*time.Second
 			}
 			cfg.Registerer = prometheus.NewRegistry()
 			s, err := raftstore.Open(cfg)
@@ -269,7 +269,7 @@ func readAfterPause(t *testing.T) (string, error) {
 	t.Helper()
 	c := raftstoretest.New(t, 3, func(i int, cfg *raftstore.Config) {
 		if i == 0 { // it does not look at the clock during the "pause"
-			cfg.Heartbeat, cfg.Election, cfg.LeaderLease = 20*time.Second, 20*time.Second, 20*time.Second
+			cfg.Heartbeat, cfg.Election = 20*time.Second, 20*time.Second
 			cfg.ElectionWait = time.Millisecond
 		}
 	})

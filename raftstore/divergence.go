@@ -93,7 +93,7 @@ func (s *Store) admitMessage(from raft.ServerID, cmd any) error {
 
 // confirmedTerm asks a leader for a read index, and returns the term in which it leads.
 func (n *node) confirmedTerm(id, addr string) (uint64, error) {
-	ctx, cancel := context.WithTimeout(n.closing, 2*n.cfg.Heartbeat)
+	ctx, cancel := context.WithTimeout(n.closing, n.cfg.Heartbeat)
 	defer cancel()
 	b, err := n.client.Call(ctx, id, addr, methodReadIndex, nil)
 	if err != nil {
@@ -114,7 +114,7 @@ func (n *node) sendDigest(report divergence.Report) (divergence.Round, error) {
 	if err != nil {
 		return round, err
 	}
-	ctx, cancel := context.WithTimeout(n.closing, 2*n.cfg.Heartbeat)
+	ctx, cancel := context.WithTimeout(n.closing, n.cfg.Heartbeat)
 	defer cancel()
 	body, err = n.client.Call(ctx, id, addr, methodCompare, body)
 	if err != nil {

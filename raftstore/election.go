@@ -13,25 +13,33 @@ const (
 	// syncsPerElection is how many syncs an election waits for: the candidate stores its term and
 	// its vote, and then a voter does.
 	syncsPerElection = 4
-	// maxDoublings bounds the growth of a timeout after failures.
-	maxDoublings = 5
+	// maxElectionDoublings bounds the growth of the election timeout after failures.
+	maxElectionDoublings = 4
 	// joinerSlowdown leaves the cluster time for an election between two of a joiner's own.
-	joinerSlowdown = 20
+	joinerSlowdown = 10
 )
 
 // voteTime estimates how long the syncs of an election take on disks like this node's. The last
 // sync counts only up to a limit, because it may have waited for a fault that is over.
 func (n *node) voteTime() time.Duration {
-	return syncsPerElection * max(n.latency.Shortest(), min(n.logs.LastSync(), n.cfg.Election))
+	return syncsPerElection * max(n.latency.Shortest(), min(n.logs.LastSync(), n.cfg.Election/2))
 }
 
-// electionTimeout is the time for the first attempt of an election.
-func (n *node) electionTimeout() time.Duration { return n.cfg.Election + n.voteTime() }
+// electionTime bounds an election that meets no fault, such as that of a transfer.
+func (n *node) electionTime() time.Duration { return n.cfg.Election/2 + n.voteTime() }
+
+// maxElectionTimeout is the time for an attempt after many have failed.
+func (n *node) maxElectionTimeout() time.Duration { return n.cfg.Election << maxElectionDoublings }
+
+// leaderExited is transport.Transport.LeaderExited, also for a node without a transport.
+func (n *node) leaderExited() bool { return n.trans != nil && n.trans.LeaderExited() }
 
 // electionTimer adjusts Raft's timeouts, so that an election begins on time, and has enough time to
 // finish on slow disks. See DESIGN.md, "Elections".
 type electionTimer struct {
 	*node
+	// waitsSince is since when this node has been a follower with a configuration. Only run uses it.
+	waitsSince time.Time
 
 	mu sync.Mutex // guards the fields below, and the timeouts in Raft's configuration
 	// leaderless counts the terms that this node has seen since it last had a leader, and term is
@@ -43,6 +51,7 @@ type electionTimer struct {
 }
 
 func (e *electionTimer) run() {
+	e.waitsSince = time.Now()
 	for {
 		e.adjust()
 		if sleep.For(e.stopping, e.checkContact()) != nil {
@@ -51,19 +60,34 @@ func (e *electionTimer) run() {
 	}
 }
 
-// checkContact starts an election if the leader has been silent for the heartbeat timeout, and
-// returns the time until the next check. Raft itself checks at random intervals, and can take three
-// times as long.
+// checkContact starts an election when it is due, and returns the time until the next check. Raft
+// itself checks at random intervals, and can take three times the heartbeat timeout.
 func (e *electionTimer) checkContact() time.Duration {
-	interval := e.cfg.Heartbeat / 5
-	if _, _, known := e.Leader(); !known || e.raft.State() != raft.Follower {
+	interval := e.cfg.Heartbeat / 10
+	due, ok := e.electionDue()
+	if !ok {
 		return interval
 	}
-	if left := e.cfg.Heartbeat - time.Since(e.raft.LastContact()); left > 0 {
+	if left := time.Until(due); left > 0 {
 		return min(left, interval)
 	}
 	e.wakeRaft()
 	return interval
+}
+
+// electionDue returns when this follower should campaign if no leader contacts it. The result is
+// false during an election, which Raft times itself.
+func (e *electionTimer) electionDue() (due time.Time, ok bool) {
+	if len(e.servers()) == 0 || e.raft.State() != raft.Follower {
+		e.waitsSince = time.Now()
+		return due, false
+	}
+	contact := e.raft.LastContact()
+	if contact.IsZero() { // a node that has just started has no leader to be patient with
+		return e.waitsSince.Add(e.cfg.Heartbeat * 3 / 4), true
+	}
+	_, _, hasLeader := e.Leader()
+	return contact.Add(e.cfg.Heartbeat), hasLeader || e.leaderExited()
 }
 
 // wakeRaft makes a follower's Raft check its last contact now, which it does whenever its heartbeat
@@ -83,7 +107,7 @@ func (e *electionTimer) adjust() {
 	term := e.raft.CurrentTerm()
 	if term != e.term {
 		if e.term != 0 {
-			e.leaderless = min(e.leaderless+1, maxDoublings)
+			e.leaderless = min(e.leaderless+1, 1+maxElectionDoublings)
 		}
 		e.term = term
 		e.termSeen = time.Now()
@@ -105,13 +129,13 @@ func (e *electionTimer) setSlowJoiner(slow bool) {
 }
 
 // timeoutsLocked returns the timeouts that Raft should have. The other disks may be slower than
-// this one, so each failed term doubles the configured part of the election timeout.
+// this one, so each failed term after the first doubles the configured part of the election timeout.
 func (e *electionTimer) timeoutsLocked() (heartbeat, election time.Duration) {
 	if e.slowJoiner {
 		return joinerSlowdown * e.cfg.Heartbeat, joinerSlowdown * e.cfg.Election
 	}
-	election = e.cfg.Election<<e.leaderless + e.voteTime()
-	return e.cfg.Heartbeat, min(election, e.cfg.Election<<maxDoublings)
+	election = e.cfg.Election<<max(e.leaderless-1, 0) + e.voteTime()
+	return e.cfg.Heartbeat, min(election, e.maxElectionTimeout())
 }
 
 // reloadLocked sets Raft's timeouts. The schedule of snapshots changes another field of the same

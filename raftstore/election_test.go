@@ -21,7 +21,7 @@ func TestOneElectionReplacesASilentLeader(t *testing.T) {
 		nodes        int
 		fsync, limit time.Duration
 	}{
-		"fast disks":           {3, time.Millisecond, 750 * time.Millisecond},
+		"fast disks":           {3, time.Millisecond, 1250 * time.Millisecond},
 		"slow disks":           {3, 300 * time.Millisecond, 4 * time.Second},
 		"five very slow disks": {5, time.Second, 11 * time.Second},
 	} {
@@ -44,6 +44,61 @@ func TestOneElectionReplacesASilentLeader(t *testing.T) {
 			require.Equal(t, term+1, next.Store.Term())
 		})
 	}
+}
+
+// Raising the heartbeat timeout is the whole remedy for longer pauses.
+func TestAPauseBelowTheHeartbeatTimeoutCausesNoElection(t *testing.T) {
+	for name, tc := range map[string]struct{ heartbeat, pause time.Duration }{
+		"the default": {0, 700 * time.Millisecond},
+		"raised":      {5 * time.Second, 4 * time.Second},
+	} {
+		bubble.Run(t, name, func(t *testing.T) {
+			c := raftstoretest.New(t, 3, func(_ int, cfg *raftstore.Config) {
+				cfg.Heartbeat, cfg.Election = tc.heartbeat, 0
+			})
+			leader := c.Leader()
+			term := leader.Store.Term()
+			for range 3 {
+				leader.Slow(tc.pause)
+				time.Sleep(tc.pause)
+				leader.Slow(0)
+				time.Sleep(2 * tc.pause)
+			}
+			requireTerm(t, c, term)
+			require.True(t, leader.Store.IsLeader())
+		})
+	}
+}
+
+// requireTerm fails the test unless all running nodes are in term.
+func requireTerm(t *testing.T, c *raftstoretest.Cluster, term uint64) {
+	t.Helper()
+	for _, n := range c.Up() {
+		require.Equal(t, term, n.Store.Term(), "the term of %s", n.ID)
+	}
+}
+
+func TestANodeThatStartsCampaignsBeforeTheHeartbeatTimeout(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := raftstoretest.New(t, 1)
+		n := c.Nodes[0]
+		n.Stop()
+		n.Start()
+		begin := time.Now()
+		c.Leader()
+		require.Less(t, time.Since(begin), n.Config.Heartbeat)
+	})
+}
+
+// A former leader's request can wait in a connection for seconds.
+func TestOnlyTheLeaderCanAskANodeToCampaign(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := raftstoretest.New(t, 3)
+		term, followers := c.Leader().Store.Term(), c.Followers()
+		require.Error(t, followers[0].Store.AskToCampaign(followers[1].Store))
+		time.Sleep(time.Second)
+		requireTerm(t, c, term)
+	})
 }
 
 // The candidate's own disk is fast, so only failed terms make its timeout grow.
@@ -72,7 +127,7 @@ func TestRequestsDoNotWaitForASilentLeaderThatIsReplaced(t *testing.T) {
 		write := putLater(follower, "k")
 		require.Equal(t, "v", follower.MustGet("k"))
 		require.ErrorIs(t, <-write, raftstore.ErrOutcomeUnknown)
-		require.Less(t, time.Since(begin), 900*time.Millisecond)
+		require.Less(t, time.Since(begin), 1400*time.Millisecond)
 	})
 }
 

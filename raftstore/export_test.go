@@ -183,3 +183,8 @@ func (s *Store) CampaignLate() { s.timer.setSlowJoiner(true) }
 
 // ProposeTick proposes a tick, and waits for its end.
 func (s *Store) ProposeTick() { _, _ = s.queue.proposeTick(s.Term(), 0) }
+
+// AskToCampaign sends the message with which a leader transfers its leadership.
+func (s *Store) AskToCampaign(to *Store) error {
+	return s.transfers.timeoutNow(raft.Server{ID: raft.ServerID(to.NodeID()), Address: raft.ServerAddress(to.Addr())})
+}

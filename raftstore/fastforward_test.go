@@ -141,7 +141,7 @@ func fastForwardAlone(t *testing.T, c *raftstoretest.Cluster) (alone, next *raft
 		defer end()
 		return install(atEnd(state, func() {
 			alone.Isolate()
-			time.Sleep(2 * alone.Config.LeaderLease) // it usually appends no entry after the snapshot
+			time.Sleep(2 * alone.Config.Heartbeat) // it usually appends no entry after the snapshot
 		}))
 	})
 	beginRestore(t, alone)

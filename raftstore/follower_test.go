@@ -62,7 +62,6 @@ func openNode(t *testing.T, id string) *Store {
 		SegmentSize:  1 << 20,
 		Heartbeat:    time.Minute,
 		Election:     time.Minute,
-		LeaderLease:  time.Minute,
 		StallTimeout: time.Second,
 		Logger:       hclog.NewNullLogger(),
 		Registerer:   prometheus.NewRegistry(),

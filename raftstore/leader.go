@@ -161,9 +161,9 @@ func (l *leadership) firstEntry() error {
 	return future.Await(l.stopping, l.raft.Apply(command.Empty(), l.cfg.Election))
 }
 
-// afterChange calls its argument once another node leads, and the last contact with the leader at
-// addr is an election timeout ago: no response from addr is expected after that. The returned
-// function cancels the wait.
+// afterChange calls its argument when no response of the leader at addr is expected any more: it
+// has exited, or another node leads and the last contact is half an election timeout ago. The
+// returned function cancels the wait.
 func (l *leadership) afterChange(addr string, then func()) (stop func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -195,9 +195,12 @@ func (l *leadership) sweep(at time.Time) {
 		switch {
 		case addr == w.addr:
 			w.since = time.Time{}
+		case addr == "" && l.leaderExited(): // the call may wait for a connection to a vanished address
+			w.then()
+			delete(l.waits, w)
 		case w.since.IsZero():
 			w.since = l.raft.LastContact()
-		case addr != "" && at.Sub(w.since) > l.cfg.Election:
+		case addr != "" && at.Sub(w.since) > l.cfg.Election/2:
 			w.then()
 			delete(l.waits, w)
 		}

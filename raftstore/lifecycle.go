@@ -127,7 +127,7 @@ func (s *Store) shutdown(ctx context.Context) error {
 	// 5. Raft panics if it stops during a fast-forward. Closing the transport ends the leadership,
 	// and with it the fast-forward.
 	errs = append(errs, s.disconnect())
-	errs = append(errs, s.restorer.Stop(raftStopTimeout+2*s.cfg.LeaderLease))
+	errs = append(errs, s.restorer.Stop(raftStopTimeout+2*s.cfg.Heartbeat))
 	errs = append(errs, s.stopRaft())
 	s.startStopping()
 	errs = append(errs, s.running.wait(raftStopTimeout))
@@ -146,7 +146,7 @@ func (s *Store) shutdown(ctx context.Context) error {
 // followers forward no more commands: one that does not know the next leader yet must get a
 // refusal, because a closed connection means an unknown outcome.
 func (s *Store) drain(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, 4*(s.cfg.LeaderLease+s.cfg.Heartbeat))
+	ctx, cancel := context.WithTimeout(ctx, 4*s.cfg.Heartbeat)
 	defer cancel()
 	for s.queue.slots.inUse() > 0 || s.responding.Load() > 0 || s.indexes.Busy() || s.getsCommands() {
 		if sleep.For(ctx, 5*time.Millisecond) != nil {
@@ -159,7 +159,7 @@ func (s *Store) drain(ctx context.Context) {
 // while this node leads, because its heartbeats during the wait would delay the election.
 func (s *Store) getsCommands() bool {
 	since, ever := s.forwarded.Since()
-	return ever && s.raft.State() != raft.Leader && since < s.cfg.Heartbeat/2
+	return ever && s.raft.State() != raft.Leader && since < s.cfg.Heartbeat/4
 }
 
 func (s *Store) disconnect() error {

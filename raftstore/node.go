@@ -198,7 +198,7 @@ func (n *node) PeerContact(id string) (time.Duration, bool) {
 // respondsToHeartbeats reports, on the leader, whether a member has acknowledged a recent one.
 func (n *node) respondsToHeartbeats(id raft.ServerID) bool {
 	since, ever := n.PeerContact(string(id))
-	return ever && since < 2*n.cfg.Heartbeat
+	return ever && since < n.cfg.Heartbeat
 }
 
 // HasState reports whether this node has a log, a term or a snapshot. Such a node must not be

@@ -183,7 +183,7 @@ func TestStepsOfATransfer(t *testing.T) {
 			var deposed atomic.Bool
 			tr := &transferrer{
 				raft: leader, queue: leader, running: make(chan struct{}, 1), log: hclog.NewNullLogger(),
-				electionTimeout: func() time.Duration { return 50 * time.Millisecond }, requestTimeout: time.Second,
+				electionTime: func() time.Duration { return 50 * time.Millisecond }, requestTimeout: time.Second,
 				leads: func(uint64) bool { return !deposed.Load() },
 				stored: func(id raft.ServerID, _ uint64) uint64 {
 					if id == "hangs" {

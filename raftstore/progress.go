@@ -1,11 +1,12 @@
 package raftstore
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"fmt"
+	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -19,8 +20,6 @@ import (
 // commits nothing".
 
 const (
-	// stallHeartbeats is the number of heartbeat timeouts after which a commit is overdue.
-	stallHeartbeats = 3
 	// syncsPerAppend is the most syncs that an append waits for, when it begins a new segment.
 	syncsPerAppend = 5
 	// longApply is how many times longer a leader may take while it applies entries. The engine can
@@ -29,13 +28,15 @@ const (
 	// longRestore is how long a leader may take to complete a restore, for which it writes the
 	// whole state. The next leader would have to begin again.
 	longRestore = 10 * time.Minute
+	// maxDoublings bounds the growth of the limits after a node has stepped down.
+	maxDoublings = 5
 	// A doubled limit is reset when no commit has been overdue for forgetAfter times that limit.
 	// For example, a limit of 3 s lasts a minute.
 	forgetAfter = 20
 )
 
 // stallLimit is the time after which a commit or a write to the log is overdue.
-func (n *node) stallLimit() time.Duration { return stallHeartbeats * n.cfg.Heartbeat }
+func (n *node) stallLimit() time.Duration { return n.cfg.Heartbeat * 3 / 2 }
 
 // Stalled returns ErrNotReady if this node does not store entries, whatever its role: its last
 // append has failed, or a write to its log takes far longer than the previous ones.
@@ -82,7 +83,11 @@ func (w *progressWatch) check() {
 		w.overdue = time.Now()
 	}
 	waited := time.Since(w.since) >> w.stepDowns
-	if waited < w.stallLimit() || !w.othersCanLead(waited) || w.isWorking(waited) {
+	if waited < w.stallLimit() {
+		return
+	}
+	successor, found := w.findSuccessor(waited)
+	if !found || w.isWorking(waited) {
 		return
 	}
 	if w.raft.CommitIndex() != commit || !w.leads(term) || !w.entriesWait() {
@@ -93,7 +98,18 @@ func (w *progressWatch) check() {
 	w.stepDowns = min(w.stepDowns+1, maxDoublings)
 	w.candidacy.abstainFor.Store(int64(w.abstention()))
 	w.candidacy.steppedDown.Set(time.Now())
+	w.handTo(successor)
 	w.leader.stepDown(term)
+}
+
+// handTo asks a voter to campaign, which would otherwise wait for the heartbeat timeout after this
+// leader has stepped down. The request may fail for the same reason as the commits, so the wait
+// for it is short.
+func (w *progressWatch) handTo(voter raft.Server) {
+	select {
+	case <-w.leader.transfers.askToCampaign(voter):
+	case <-time.After(w.cfg.Heartbeat / 10):
+	}
 }
 
 // abstention returns how long a leader that steps down now leaves the election to the others. It
@@ -103,7 +119,7 @@ func (w *progressWatch) abstention() time.Duration {
 	if w.logs.Writing() > 0 {
 		return 0
 	}
-	return 3 * min(time.Since(w.since), w.cfg.Election<<maxDoublings)
+	return 3 * min(time.Since(w.since), w.maxElectionTimeout())
 }
 
 // logStall logs when this node stops storing entries, and when it continues.
@@ -142,23 +158,35 @@ func (w *progressWatch) isWorking(waited time.Duration) bool {
 	return waited < limit && w.syncsWithin(w.stopping, probeTimeout)
 }
 
-// othersCanLead reports whether the other voters that could do better are a majority without this
-// node. That is never so in a cluster of one or two voters.
-func (w *progressWatch) othersCanLead(waited time.Duration) bool {
-	ctx, cancel := context.WithTimeout(w.stopping, w.probeTimeout(waited)+w.cfg.Heartbeat)
+// findSuccessor returns the voter with the longest log among those that could do better. It finds
+// none unless they are a majority without this node, so never in a cluster of one or two voters.
+func (w *progressWatch) findSuccessor(waited time.Duration) (successor raft.Server, found bool) {
+	ctx, cancel := context.WithTimeout(w.stopping, w.probeTimeout(waited)+w.cfg.Heartbeat/2)
 	defer cancel()
-	majority := int64(len(w.voters())/2 + 1)
-	var able atomic.Int64
+	var able []raft.Server
+	var mu sync.Mutex
 	var wg sync.WaitGroup
 	for _, voter := range w.leader.otherVoters() {
 		wg.Go(func() {
-			if w.askCanLead(ctx, voter, waited) {
-				able.Add(1)
+			if !w.askCanLead(ctx, voter, waited) {
+				return
 			}
+			mu.Lock()
+			defer mu.Unlock()
+			able = append(able, voter)
 		})
 	}
 	wg.Wait()
-	return able.Load() >= majority
+	if len(able) <= len(w.voters())/2 {
+		return raft.Server{}, false
+	}
+	stored := func(voter raft.Server) uint64 {
+		if !w.respondsToHeartbeats(voter.ID) {
+			return 0 // it is probably down
+		}
+		return w.acks.Stored(voter.ID, w.Term())
+	}
+	return slices.MaxFunc(able, func(a, b raft.Server) int { return cmp.Compare(stored(a), stored(b)) }), true
 }
 
 // askCanLead calls handleCanLead on a voter.

@@ -79,7 +79,7 @@ func TestALeaderWhoseEntriesAreLostStepsDown(t *testing.T) {
 		_, err = old.Put("k", large)
 		require.ErrorIs(t, err, raftstore.ErrNotReady, "a forwarded write would be lost, too")
 		c.Leader(old).MustPut("k", large)
-		require.Less(t, time.Since(begin), 3*time.Second)
+		require.Less(t, time.Since(begin), 2500*time.Millisecond, "the successor has waited for a timeout")
 	})
 }
 

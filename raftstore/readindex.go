@@ -78,7 +78,7 @@ func (r *reader) fetchIndex() (uint64, error) {
 		return 0, ErrNoLeader
 	}
 	// Fail fast if the leader is gone, so that several attempts fit into an election.
-	ctx, cancel := context.WithTimeout(r.closing, 2*r.cfg.Heartbeat)
+	ctx, cancel := context.WithTimeout(r.closing, r.cfg.Heartbeat)
 	defer cancel()
 	stop := r.leader.afterChange(addr, cancel)
 	defer stop()
@@ -158,7 +158,7 @@ func (r *reader) confirmLeadership(ctx context.Context, term uint64) error {
 	r.trans.Probe(term, first)
 	askOthers := time.AfterFunc(askOthersAfter, func() { r.trans.Probe(term, others) })
 	defer askOthers.Stop()
-	limit := time.NewTimer(r.cfg.LeaderLease + r.cfg.Heartbeat)
+	limit := time.NewTimer(r.cfg.Heartbeat)
 	defer limit.Stop()
 	for {
 		changed := r.leader.LeaderChanges()

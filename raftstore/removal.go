@@ -115,7 +115,7 @@ func (r *removal) mark(removed bool) {
 // may be enough to elect a leader of their own, so a node also asks at its start, and a leader asks
 // the members that refuse it.
 func (r *removal) watch() {
-	interval := 4 * max(r.cfg.Election, r.cfg.Heartbeat)
+	interval := 2 * r.cfg.Election
 	check := func() {
 		r.named.Clear()
 		leader, _, ok := r.Leader()

@@ -158,7 +158,7 @@ func (n *node) removalCommitted(ctx context.Context, id string) bool {
 	if err != nil {
 		return false
 	}
-	committed := poll(ctx, n.cfg.Heartbeat, func() bool { return n.raft.CommitIndex() >= last })
+	committed := poll(ctx, n.cfg.Heartbeat/2, func() bool { return n.raft.CommitIndex() >= last })
 	return committed && !n.isMember(id)
 }
 

@@ -21,7 +21,7 @@ const transferPoll = 2 * time.Millisecond
 // error this node stays leader, unless ctx ended while the other one campaigned.
 //
 // Once the voter has stored a new entry, writes wait for the commit of those in progress and at
-// most three election timeouts. Other transfers wait for the end of this one.
+// most three times electionTime. Other transfers wait for the end of this one.
 func (l *leadership) Transfer(ctx context.Context, id string) error {
 	if err := l.usable(); err != nil {
 		return err
@@ -60,7 +60,7 @@ func (l *leadership) handOver(ctx context.Context) {
 	if len(targets) == 0 {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, l.cfg.StallTimeout+4*l.electionTimeout())
+	ctx, cancel := context.WithTimeout(ctx, l.cfg.StallTimeout+4*l.electionTime())
 	defer cancel()
 	if err := l.transfers.transfer(ctx, targets); err != nil {
 		l.log.Warn("handing over leadership failed", "error", err)
@@ -78,10 +78,10 @@ type transferrer struct {
 	// timeoutNow asks a voter to campaign at once.
 	timeoutNow func(raft.Server) error
 
-	// electionTimeout returns the current one, which is longer on a slow disk.
-	electionTimeout func() time.Duration
-	requestTimeout  time.Duration
-	log             hclog.Logger
+	// electionTime bounds each step. It is longer on a slow disk.
+	electionTime   func() time.Duration
+	requestTimeout time.Duration
+	log            hclog.Logger
 
 	running chan struct{} // has a token during a transfer
 }
@@ -110,18 +110,13 @@ func newTransferrer(n *node, queue pausableQueue) *transferrer {
 		leads:  func(term uint64) bool { return n.trans != nil && n.leads(term) },
 		stored: n.acks.Stored,
 		timeoutNow: func(to raft.Server) error {
-			header := raft.RPCHeader{
-				ProtocolVersion: raft.ProtocolVersionMax,
-				ID:              []byte(n.NodeID()),
-				Addr:            []byte(n.addr),
-			}
-			return n.trans.TimeoutNow(to.ID, to.Address, &raft.TimeoutNowRequest{RPCHeader: header},
-				&raft.TimeoutNowResponse{})
+			request := &raft.TimeoutNowRequest{RPCHeader: n.trans.Header()}
+			return n.trans.TimeoutNow(to.ID, to.Address, request, &raft.TimeoutNowResponse{})
 		},
-		electionTimeout: n.electionTimeout,
-		requestTimeout:  n.cfg.RequestTimeout,
-		log:             n.log,
-		running:         make(chan struct{}, 1),
+		electionTime:   n.electionTime,
+		requestTimeout: n.cfg.RequestTimeout,
+		log:            n.log,
+		running:        make(chan struct{}, 1),
 	}
 }
 
@@ -172,12 +167,12 @@ func (t *transferrer) freshEntry() uint64 {
 	if last > t.raft.CommitIndex() {
 		return last
 	}
-	t.raft.Apply(command.Empty(), t.electionTimeout()) // after a failure no voter stores the entry
+	t.raft.Apply(command.Empty(), t.electionTime()) // after a failure no voter stores the entry
 	return last + 1
 }
 
 // awaitStored returns which of targets is the first to have the entry at index on its disk; -1
-// if none has it an election timeout after its commit.
+// if none has it within electionTime after its commit.
 func (t *transferrer) awaitStored(ctx context.Context, term uint64, targets []raft.Server, index uint64) int {
 	found := -1
 	ended := func() bool {
@@ -185,7 +180,7 @@ func (t *transferrer) awaitStored(ctx context.Context, term uint64, targets []ra
 		return found >= 0 || !t.leads(term)
 	}
 	poll(ctx, t.requestTimeout, func() bool { return ended() || t.raft.CommitIndex() >= index })
-	poll(ctx, t.electionTimeout(), ended)
+	poll(ctx, t.electionTime(), ended)
 	return found
 }
 
@@ -202,18 +197,15 @@ func (t *transferrer) transferTo(ctx context.Context, term uint64, to raft.Serve
 		return errors.New("the writes in progress were not committed in time")
 	}
 	stored := func() bool { return !t.leads(term) || t.stored(to.ID, term) >= t.raft.LastIndex() }
-	if !poll(ctx, t.electionTimeout(), stored) {
+	if !poll(ctx, t.electionTime(), stored) {
 		return fmt.Errorf("%s did not receive the newest entries in time", to.ID)
 	}
 	if !t.leads(term) {
 		return nil // a further election would depose the next leader
 	}
-	asked := make(chan error, 1)
-	go func() { // ends after the time limit of a message at the latest
-		asked <- t.timeoutNow(to)
-	}()
+	asked := t.askToCampaign(to)
 	var refused error
-	ended := poll(ctx, 2*t.electionTimeout(), func() bool {
+	ended := poll(ctx, 2*t.electionTime(), func() bool {
 		select {
 		case refused = <-asked:
 		default:
@@ -227,6 +219,14 @@ func (t *transferrer) transferTo(ctx context.Context, term uint64, to raft.Serve
 		return fmt.Errorf("%s refused: %w", to.ID, refused)
 	}
 	return fmt.Errorf("%s did not start an election in time", to.ID)
+}
+
+// askToCampaign calls timeoutNow in the background. The result arrives after the time limit of a
+// message at the latest.
+func (t *transferrer) askToCampaign(voter raft.Server) <-chan error {
+	result := make(chan error, 1)
+	go func() { result <- t.timeoutNow(voter) }()
+	return result
 }
 
 // poll calls done until it returns true, and reports whether that happened within limit.

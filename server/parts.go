@@ -61,7 +61,6 @@ func (s *Server) storeConfig(keys *encryption.Keys, metrics prometheus.Registere
 		SnapshotRetention:   raft.SnapshotRetention,
 		Heartbeat:           raft.HeartbeatTimeout,
 		Election:            raft.ElectionTimeout,
-		LeaderLease:         raft.LeaderLeaseTimeout,
 		CommitTimeout:       raft.CommitTimeout,
 		MaxAppendEntries:    raft.MaxAppendEntries,
 		MinFreeSpace:        int64(data.MinFreeSpace),
@@ -135,7 +134,7 @@ func (s *Server) serviceConfig() service.Config {
 		Version:       s.version,
 		Options:       options.String(),
 		MetricsPublic: s.cfg.Metrics.Public,
-		HealthTimeout: s.store.MinTimeout(),
+		HealthTimeout: s.store.MinTimeout() * 4 / 5, // the default must stay below a probe's 1 s
 		SharedProcess: !s.allowDebug,
 		Warnings:      s.warnings,
 		Trouble:       s.trouble,

@@ -36,7 +36,6 @@ func TestMain(m *testing.M) {
 // peers.
 var quickElection = []string{
 	"KONSUL_RAFT_HEARTBEAT_TIMEOUT=100ms", "KONSUL_RAFT_ELECTION_TIMEOUT=100ms",
-	"KONSUL_RAFT_LEADER_LEASE_TIMEOUT=100ms",
 }
 
 // testNode is the complete program, running in this process.

@@ -57,14 +57,14 @@ func Config(t testing.TB, id string) raftstore.Config {
 	if os.Getenv("KONSUL_TEST_LOG") != "" {
 		out = hclog.New(&hclog.LoggerOptions{Name: id, Level: hclog.Debug, Output: t.Output()})
 	}
-	timeout := 500 * time.Millisecond
+	timeout := time.Second
 	if !bubble.Inside() {
 		timeout = 3 * time.Second // longer than the pauses of a busy machine
 	}
 	return raftstore.Config{
 		NodeID: id, DataDir: filepath.Join(t.TempDir(), id), SyncWrites: true,
 		Network: bubble.Network{}, BindAddr: "127.0.0.1:0",
-		Heartbeat: timeout, Election: timeout, LeaderLease: timeout,
+		Heartbeat: timeout, Election: timeout,
 		SegmentSize: 1 << 20,
 		Badger:      store.BadgerOptions{ValueLogFileSize: 1 << 20},
 		Logger:      out,
@@ -75,7 +75,7 @@ func Config(t testing.TB, id string) raftstore.Config {
 // Alone shortens the first election of a single node in real time. Such a node cannot lose a lease.
 func Alone(cfg *raftstore.Config) {
 	if !bubble.Inside() {
-		cfg.Heartbeat, cfg.LeaderLease = 50*time.Millisecond, 50*time.Millisecond
+		cfg.Heartbeat = 50 * time.Millisecond
 	}
 }
 
@@ -162,6 +162,9 @@ func (n *Node) Isolate() { n.wire.setCut(true) }
 
 // Rejoin undoes Isolate.
 func (n *Node) Rejoin() { n.wire.setCut(false) }
+
+// Reset closes the node's connections. New ones succeed.
+func (n *Node) Reset() { n.wire.reset() }
 
 // Vanish makes the network drop everything from and to the node, without an error. Appear
 // undoes it.

@@ -54,9 +54,19 @@ func (w *wire) setCut(cut bool) {
 	defer w.mu.Unlock()
 	w.cut = cut
 	if cut {
-		for c := range w.conns {
-			_ = c.Conn.Close()
-		}
+		w.closeAllLocked()
+	}
+}
+
+func (w *wire) reset() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.closeAllLocked()
+}
+
+func (w *wire) closeAllLocked() {
+	for c := range w.conns {
+		_ = c.Conn.Close()
 	}
 }
 
@@ -70,9 +80,7 @@ func (w *wire) setSwallow(on bool) {
 	}
 	close(w.swallow)
 	w.swallow = nil
-	for c := range w.conns {
-		_ = c.Conn.Close()
-	}
+	w.closeAllLocked()
 }
 
 func (w *wire) hole() chan struct{} {

@@ -185,14 +185,6 @@ func TestWhatIsRefused(t *testing.T) {
 		{"join with a path", "", []string{"--join=http://a:1/kv"}, []string{"raft.join", "not host:port"}},
 		{"join with a password", "", []string{"--join=http://u:p@a:1"}, []string{"raft.join"}},
 		{
-			"lease longer than heartbeat", "", []string{"--raft-leader-lease-timeout=2s"},
-			[]string{"raft.leader_lease_timeout", "raft.heartbeat_timeout"},
-		},
-		{
-			"election shorter than heartbeat", "", []string{"--raft-election-timeout=10ms"},
-			[]string{"raft.election_timeout", "raft.heartbeat_timeout"},
-		},
-		{
 			"allowed host with a port", "", []string{"--http-allowed-hosts=konsul.example:8500"},
 			[]string{"http.allowed_hosts", "leave out the scheme and the port"},
 		},

@@ -131,20 +131,19 @@ type Encryption struct {
 
 // Raft configures the node's role in the cluster and the timing of the protocol.
 type Raft struct {
-	NodeID             string        `key:"node_id" env:"KONSUL_RAFT_NODE_ID" alias:"node-id" doc:"name of this node (default: random, kept in the data directory)"`
-	BindAddr           string        `key:"bind_addr" env:"KONSUL_RAFT_BIND_ADDR" doc:"host:port the cluster's own protocol listens on"`
-	AdvertiseAddr      string        `key:"advertise_addr" env:"KONSUL_RAFT_ADVERTISE_ADDR" doc:"host:port under which other nodes reach bind_addr; host names are kept, not resolved (default: bind_addr)"`
-	BootstrapExpect    int           `key:"bootstrap_expect" env:"KONSUL_BOOTSTRAP_EXPECT" alias:"bootstrap-expect" doc:"nodes to wait for before the first election (default: 1 without join, 0 with)"`
-	Join               []string      `key:"join" env:"KONSUL_JOIN" alias:"join" doc:"API addresses of the cluster's nodes, comma separated; may include this node"`
-	SnapshotThreshold  uint64        `key:"snapshot_threshold" env:"KONSUL_RAFT_SNAPSHOT_THRESHOLD" doc:"log entries since the last snapshot that trigger the next one; with 256 MiB of data or more, writing a quarter of the data's size triggers it"`
-	SnapshotInterval   time.Duration `key:"snapshot_interval" env:"KONSUL_RAFT_SNAPSHOT_INTERVAL" doc:"how often to check whether a snapshot is due"`
-	TrailingLogs       uint64        `key:"trailing_logs" env:"KONSUL_RAFT_TRAILING_LOGS" doc:"log entries kept after a snapshot, for followers that are a little behind"`
-	HeartbeatTimeout   time.Duration `key:"heartbeat_timeout" env:"KONSUL_RAFT_HEARTBEAT_TIMEOUT" doc:"time without contact with the leader after which a follower starts an election"`
-	ElectionTimeout    time.Duration `key:"election_timeout" env:"KONSUL_RAFT_ELECTION_TIMEOUT" doc:"how long a candidate waits for votes before it tries again"`
-	LeaderLeaseTimeout time.Duration `key:"leader_lease_timeout" env:"KONSUL_RAFT_LEADER_LEASE_TIMEOUT" doc:"how long a leader keeps leading without contact with a majority"`
-	CommitTimeout      time.Duration `key:"commit_timeout" env:"KONSUL_RAFT_COMMIT_TIMEOUT" doc:"idle time after which the leader repeats the newest commit index to followers"`
-	MaxAppendEntries   int           `key:"max_append_entries" env:"KONSUL_RAFT_MAX_APPEND_ENTRIES" doc:"maximum number of log entries in one message to a follower"`
-	SnapshotRetention  int           `key:"snapshot_retention" env:"KONSUL_RAFT_SNAPSHOT_RETENTION" doc:"Raft snapshots kept on disk"`
+	NodeID            string        `key:"node_id" env:"KONSUL_RAFT_NODE_ID" alias:"node-id" doc:"name of this node (default: random, kept in the data directory)"`
+	BindAddr          string        `key:"bind_addr" env:"KONSUL_RAFT_BIND_ADDR" doc:"host:port the cluster's own protocol listens on"`
+	AdvertiseAddr     string        `key:"advertise_addr" env:"KONSUL_RAFT_ADVERTISE_ADDR" doc:"host:port under which other nodes reach bind_addr; host names are kept, not resolved (default: bind_addr)"`
+	BootstrapExpect   int           `key:"bootstrap_expect" env:"KONSUL_BOOTSTRAP_EXPECT" alias:"bootstrap-expect" doc:"nodes to wait for before the first election (default: 1 without join, 0 with)"`
+	Join              []string      `key:"join" env:"KONSUL_JOIN" alias:"join" doc:"API addresses of the cluster's nodes, comma separated; may include this node"`
+	SnapshotThreshold uint64        `key:"snapshot_threshold" env:"KONSUL_RAFT_SNAPSHOT_THRESHOLD" doc:"log entries since the last snapshot that trigger the next one; with 256 MiB of data or more, writing a quarter of the data's size triggers it"`
+	SnapshotInterval  time.Duration `key:"snapshot_interval" env:"KONSUL_RAFT_SNAPSHOT_INTERVAL" doc:"how often to check whether a snapshot is due"`
+	TrailingLogs      uint64        `key:"trailing_logs" env:"KONSUL_RAFT_TRAILING_LOGS" doc:"log entries kept after a snapshot, for followers that are a little behind"`
+	HeartbeatTimeout  time.Duration `key:"heartbeat_timeout" env:"KONSUL_RAFT_HEARTBEAT_TIMEOUT" doc:"time without contact after which a follower starts an election and a leader steps down; raise it on a noisy host or a slow network"`
+	ElectionTimeout   time.Duration `key:"election_timeout" env:"KONSUL_RAFT_ELECTION_TIMEOUT" doc:"how long a candidate waits for votes before it tries again; a longer heartbeat_timeout raises it"`
+	CommitTimeout     time.Duration `key:"commit_timeout" env:"KONSUL_RAFT_COMMIT_TIMEOUT" doc:"idle time after which the leader repeats the newest commit index to followers"`
+	MaxAppendEntries  int           `key:"max_append_entries" env:"KONSUL_RAFT_MAX_APPEND_ENTRIES" doc:"maximum number of log entries in one message to a follower"`
+	SnapshotRetention int           `key:"snapshot_retention" env:"KONSUL_RAFT_SNAPSHOT_RETENTION" doc:"Raft snapshots kept on disk"`
 }
 
 // TLS configures encryption in transit.
@@ -258,16 +257,13 @@ func Default() Config {
 			SnapshotThreshold: 8192,
 			SnapshotInterval:  30 * time.Second,
 			TrailingLogs:      10240,
-			// A dead leader is detected after 0.5 to 1 s (Raft picks a random time between one
-			// and two timeouts), so even a split vote is over well within 3 s. Heartbeats are
-			// sent every tenth of the timeout and do not use the disk: a slow fsync does not
-			// cost the leader its leadership.
-			HeartbeatTimeout:   500 * time.Millisecond,
-			ElectionTimeout:    500 * time.Millisecond,
-			LeaderLeaseTimeout: 500 * time.Millisecond,
-			CommitTimeout:      50 * time.Millisecond,
-			MaxAppendEntries:   512,
-			SnapshotRetention:  2,
+			// A shared host pauses a process for some hundred milliseconds, which must cause no
+			// election. A leader whose process has exited is replaced without this timeout.
+			HeartbeatTimeout:  time.Second,
+			ElectionTimeout:   time.Second,
+			CommitTimeout:     50 * time.Millisecond,
+			MaxAppendEntries:  512,
+			SnapshotRetention: 2,
 		},
 		TLS:    TLS{ClientAuth: ClientAuthRequire, Peer: PeerTLS{Mode: PeerStrict}},
 		Log:    Log{Level: "info", Format: "text"},

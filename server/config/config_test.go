@@ -77,8 +77,6 @@ func sample(o config.Option) string {
 		return "true" // false is only allowed in memory
 	case "raft.election_timeout":
 		return "11s"
-	case "raft.leader_lease_timeout":
-		return "123ms"
 	case "raft.heartbeat_timeout":
 		return "450ms"
 	case "raft.bootstrap_expect":
@@ -195,60 +193,59 @@ func TestContractNames(t *testing.T) {
 		got[o.Env] = o.Key
 	}
 	for env, key := range map[string]string{
-		"KONSUL_HOST":                      "http.host",
-		"KONSUL_PORT":                      "http.port",
-		"KONSUL_HTTP_ADVERTISE_ADDR":       "http.advertise_addr",
-		"KONSUL_PERSISTENCE_ENABLED":       "persistence.enabled",
-		"KONSUL_PERSISTENCE_TYPE":          "persistence.type",
-		"KONSUL_DATA_DIR":                  "persistence.data_dir",
-		"KONSUL_BACKUP_DIR":                "persistence.backup_dir",
-		"KONSUL_SYNC_WRITES":               "persistence.sync_writes",
-		"KONSUL_WAL_ENABLED":               "persistence.wal_enabled",
-		"KONSUL_MAINTENANCE_INTERVAL":      "persistence.maintenance_interval",
-		"KONSUL_MIN_FREE_SPACE":            "persistence.min_free_space",
-		"KONSUL_HISTORY_RETENTION":         "persistence.history_retention",
-		"KONSUL_HISTORY_EXCLUDE":           "persistence.history_exclude",
-		"KONSUL_HISTORY_SHARE":             "persistence.history_share",
-		"BADGER_MEMTABLE_SIZE":             "persistence.badger.memtable_size",
-		"BADGER_NUM_MEMTABLES":             "persistence.badger.num_memtables",
-		"BADGER_L0_TABLES":                 "persistence.badger.l0_tables",
-		"BADGER_VLOG_SIZE":                 "persistence.badger.vlog_size",
-		"BADGER_BLOCK_CACHE":               "persistence.badger.block_cache",
-		"BADGER_PREFETCH_SIZE":             "persistence.badger.prefetch_size",
-		"KONSUL_ENCRYPTION_ENABLED":        "persistence.encryption.enabled",
-		"KONSUL_ENCRYPTION_KEY_FILE":       "persistence.encryption.key_file",
-		"KONSUL_RAFT_NODE_ID":              "raft.node_id",
-		"KONSUL_RAFT_BIND_ADDR":            "raft.bind_addr",
-		"KONSUL_RAFT_ADVERTISE_ADDR":       "raft.advertise_addr",
-		"KONSUL_BOOTSTRAP_EXPECT":          "raft.bootstrap_expect",
-		"KONSUL_JOIN":                      "raft.join",
-		"KONSUL_RAFT_SNAPSHOT_THRESHOLD":   "raft.snapshot_threshold",
-		"KONSUL_RAFT_SNAPSHOT_INTERVAL":    "raft.snapshot_interval",
-		"KONSUL_RAFT_TRAILING_LOGS":        "raft.trailing_logs",
-		"KONSUL_RAFT_HEARTBEAT_TIMEOUT":    "raft.heartbeat_timeout",
-		"KONSUL_RAFT_ELECTION_TIMEOUT":     "raft.election_timeout",
-		"KONSUL_RAFT_LEADER_LEASE_TIMEOUT": "raft.leader_lease_timeout",
-		"KONSUL_RAFT_COMMIT_TIMEOUT":       "raft.commit_timeout",
-		"KONSUL_RAFT_MAX_APPEND_ENTRIES":   "raft.max_append_entries",
-		"KONSUL_RAFT_SNAPSHOT_RETENTION":   "raft.snapshot_retention",
-		"KONSUL_DRAIN_DELAY":               "drain_delay",
-		"KONSUL_HTTP_CONSOLE_LINKS":        "http.console_links",
-		"KONSUL_LEAVE_ON_TERMINATE":        "leave_on_terminate",
-		"KONSUL_ACL_ENABLED":               "acl.enabled",
-		"KONSUL_ACL_BOOTSTRAP_TOKEN_FILE":  "acl.bootstrap_token_file",
-		"KONSUL_DATACENTER":                "datacenter",
-		"KONSUL_NODE_NAME":                 "node.name",
-		"KONSUL_NODE_META":                 "node.meta",
-		"KONSUL_SESSION_TTL_MIN":           "session_ttl_min",
-		"KONSUL_DNS_ADDR":                  "dns.addr",
-		"KONSUL_DNS_DOMAIN":                "dns.domain",
-		"KONSUL_DNS_RECURSORS":             "dns.recursors",
-		"KONSUL_DNS_MAX_UDP_SIZE":          "dns.max_udp_size",
-		"KONSUL_DNS_MAX_PUBLIC_UDP_SIZE":   "dns.max_public_udp_size",
-		"KONSUL_DNS_TTL":                   "dns.ttl",
-		"KONSUL_DNS_ONLY_PASSING":          "dns.only_passing",
-		"KONSUL_LOG_LEVEL":                 "log.level",
-		"KONSUL_LOG_FORMAT":                "log.format",
+		"KONSUL_HOST":                     "http.host",
+		"KONSUL_PORT":                     "http.port",
+		"KONSUL_HTTP_ADVERTISE_ADDR":      "http.advertise_addr",
+		"KONSUL_PERSISTENCE_ENABLED":      "persistence.enabled",
+		"KONSUL_PERSISTENCE_TYPE":         "persistence.type",
+		"KONSUL_DATA_DIR":                 "persistence.data_dir",
+		"KONSUL_BACKUP_DIR":               "persistence.backup_dir",
+		"KONSUL_SYNC_WRITES":              "persistence.sync_writes",
+		"KONSUL_WAL_ENABLED":              "persistence.wal_enabled",
+		"KONSUL_MAINTENANCE_INTERVAL":     "persistence.maintenance_interval",
+		"KONSUL_MIN_FREE_SPACE":           "persistence.min_free_space",
+		"KONSUL_HISTORY_RETENTION":        "persistence.history_retention",
+		"KONSUL_HISTORY_EXCLUDE":          "persistence.history_exclude",
+		"KONSUL_HISTORY_SHARE":            "persistence.history_share",
+		"BADGER_MEMTABLE_SIZE":            "persistence.badger.memtable_size",
+		"BADGER_NUM_MEMTABLES":            "persistence.badger.num_memtables",
+		"BADGER_L0_TABLES":                "persistence.badger.l0_tables",
+		"BADGER_VLOG_SIZE":                "persistence.badger.vlog_size",
+		"BADGER_BLOCK_CACHE":              "persistence.badger.block_cache",
+		"BADGER_PREFETCH_SIZE":            "persistence.badger.prefetch_size",
+		"KONSUL_ENCRYPTION_ENABLED":       "persistence.encryption.enabled",
+		"KONSUL_ENCRYPTION_KEY_FILE":      "persistence.encryption.key_file",
+		"KONSUL_RAFT_NODE_ID":             "raft.node_id",
+		"KONSUL_RAFT_BIND_ADDR":           "raft.bind_addr",
+		"KONSUL_RAFT_ADVERTISE_ADDR":      "raft.advertise_addr",
+		"KONSUL_BOOTSTRAP_EXPECT":         "raft.bootstrap_expect",
+		"KONSUL_JOIN":                     "raft.join",
+		"KONSUL_RAFT_SNAPSHOT_THRESHOLD":  "raft.snapshot_threshold",
+		"KONSUL_RAFT_SNAPSHOT_INTERVAL":   "raft.snapshot_interval",
+		"KONSUL_RAFT_TRAILING_LOGS":       "raft.trailing_logs",
+		"KONSUL_RAFT_HEARTBEAT_TIMEOUT":   "raft.heartbeat_timeout",
+		"KONSUL_RAFT_ELECTION_TIMEOUT":    "raft.election_timeout",
+		"KONSUL_RAFT_COMMIT_TIMEOUT":      "raft.commit_timeout",
+		"KONSUL_RAFT_MAX_APPEND_ENTRIES":  "raft.max_append_entries",
+		"KONSUL_RAFT_SNAPSHOT_RETENTION":  "raft.snapshot_retention",
+		"KONSUL_DRAIN_DELAY":              "drain_delay",
+		"KONSUL_HTTP_CONSOLE_LINKS":       "http.console_links",
+		"KONSUL_LEAVE_ON_TERMINATE":       "leave_on_terminate",
+		"KONSUL_ACL_ENABLED":              "acl.enabled",
+		"KONSUL_ACL_BOOTSTRAP_TOKEN_FILE": "acl.bootstrap_token_file",
+		"KONSUL_DATACENTER":               "datacenter",
+		"KONSUL_NODE_NAME":                "node.name",
+		"KONSUL_NODE_META":                "node.meta",
+		"KONSUL_SESSION_TTL_MIN":          "session_ttl_min",
+		"KONSUL_DNS_ADDR":                 "dns.addr",
+		"KONSUL_DNS_DOMAIN":               "dns.domain",
+		"KONSUL_DNS_RECURSORS":            "dns.recursors",
+		"KONSUL_DNS_MAX_UDP_SIZE":         "dns.max_udp_size",
+		"KONSUL_DNS_MAX_PUBLIC_UDP_SIZE":  "dns.max_public_udp_size",
+		"KONSUL_DNS_TTL":                  "dns.ttl",
+		"KONSUL_DNS_ONLY_PASSING":         "dns.only_passing",
+		"KONSUL_LOG_LEVEL":                "log.level",
+		"KONSUL_LOG_FORMAT":               "log.format",
 	} {
 		require.Equal(t, key, got[env], env)
 	}
@@ -277,12 +274,10 @@ func TestAKeyFileEnablesEncryption(t *testing.T) {
 }
 
 func TestTimeoutsFollowTheHeartbeat(t *testing.T) {
-	slow := mustLoad(t, "", nil, "--raft-heartbeat-timeout=5s").Raft
+	slow := mustLoad(t, "", nil, "--raft-heartbeat-timeout=5s", "--raft-election-timeout=1s").Raft
 	require.Equal(t, 5*time.Second, slow.ElectionTimeout)
-	require.Equal(t, 500*time.Millisecond, slow.LeaderLeaseTimeout)
 	quick := mustLoad(t, "", nil, "--raft-heartbeat-timeout=50ms").Raft
-	require.Equal(t, 500*time.Millisecond, quick.ElectionTimeout)
-	require.Equal(t, 50*time.Millisecond, quick.LeaderLeaseTimeout)
+	require.Equal(t, time.Second, quick.ElectionTimeout)
 }
 
 func TestVariablesThatAreNotOptionsAreLeftAlone(t *testing.T) {

@@ -154,13 +154,9 @@ func (r *Result) deriveDefaults() {
 		raft.BootstrapExpect = 0
 		r.sources["raft.bootstrap_expect"] = "default with join"
 	}
-	if raft.ElectionTimeout < raft.HeartbeatTimeout && unset("raft.election_timeout") {
+	if raft.ElectionTimeout < raft.HeartbeatTimeout {
 		raft.ElectionTimeout = raft.HeartbeatTimeout
 		r.sources["raft.election_timeout"] = "heartbeat_timeout, at least"
-	}
-	if raft.LeaderLeaseTimeout > raft.HeartbeatTimeout && unset("raft.leader_lease_timeout") {
-		raft.LeaderLeaseTimeout = raft.HeartbeatTimeout
-		r.sources["raft.leader_lease_timeout"] = "heartbeat_timeout, at most"
 	}
 }
 

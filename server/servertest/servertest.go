@@ -63,7 +63,6 @@ func (c *Cluster) newServer(id string, heartbeat time.Duration) *Server {
 	o.Raft.BindAddr = hostPort(freeport.Reserve(c.t))
 	o.Raft.HeartbeatTimeout = heartbeat
 	o.Raft.ElectionTimeout = heartbeat
-	o.Raft.LeaderLeaseTimeout = heartbeat
 	o.Persistence.DataDir = filepath.Join(dir, "data")
 	o.Persistence.BackupDir = filepath.Join(dir, "backups")
 	o.Persistence.SyncWrites = false

@@ -50,7 +50,7 @@ func TestASlowRequestIsLogged(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var delay atomic.Int64
 		c := clustertest.Started(t, clustertest.Options{Store: func(c *raftstore.Config) {
-			c.Heartbeat, c.Election, c.LeaderLease = 2*time.Second, 2*time.Second, 2*time.Second
+			c.Heartbeat, c.Election = 2*time.Second, 2*time.Second
 			c.Wrap = func(conn net.Conn, _ string) (net.Conn, error) { return delayedConn{conn, &delay}, nil }
 		}})
 		log, follower := &testkit.Log{}, c.Followers()[0]

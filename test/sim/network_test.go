@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/neogan74/konsul/internal/testkit/bubble"
@@ -37,8 +38,10 @@ type linkFault struct {
 	// cut holds back all data that has at least minSize bytes.
 	cut     bool
 	minSize int
-	latency time.Duration
-	rate    int // bytes per second; 0 = no limit
+	// dropConnects lets new connections wait, and reject refuses them.
+	dropConnects, reject bool
+	latency              time.Duration
+	rate                 int // bytes per second; 0 = no limit
 }
 
 func (n *network) Cut(from, to Node) func() {
@@ -53,6 +56,30 @@ func (w *bubbleWorld) LoseLarge(from, to Node) func() {
 	return w.net.add(&linkFault{from: ipOf(from), to: ipOf(to), cut: true, minSize: largePacket})
 }
 
+func (w *bubbleWorld) Reset(a, b Node) {
+	if p := a.(*node).process; p != nil {
+		p.sockets.closeThoseWith(ipOf(b))
+	}
+}
+
+func (w *bubbleWorld) Reject(a, b Node) func() {
+	w.Reset(a, b)
+	return w.net.add(&linkFault{from: ipOf(a), to: ipOf(b), reject: true},
+		&linkFault{from: ipOf(b), to: ipOf(a), reject: true})
+}
+
+func (w *bubbleWorld) Unplug(n Node) func() {
+	return w.net.add(&linkFault{from: ipOf(n), cut: true}, &linkFault{to: ipOf(n), cut: true})
+}
+
+func (w *bubbleWorld) DropConnects(n Node) func() {
+	return w.net.add(&linkFault{to: ipOf(n), dropConnects: true})
+}
+
+func (f *linkFault) appliesTo(from, to string) bool {
+	return (f.from == "" || f.from == from) && (f.to == "" || f.to == to)
+}
+
 func ipOf(n Node) string { return n.(*node).ip }
 
 func hostOf(addr string) string {
@@ -60,14 +87,14 @@ func hostOf(addr string) string {
 	return host
 }
 
-func (n *network) add(f *linkFault) (heal func()) {
+func (n *network) add(faults ...*linkFault) (heal func()) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.faults = append(n.faults, f)
+	n.faults = append(n.faults, faults...)
 	return func() {
 		n.mu.Lock()
 		defer n.mu.Unlock()
-		n.faults = slices.DeleteFunc(n.faults, func(other *linkFault) bool { return other == f })
+		n.faults = slices.DeleteFunc(n.faults, func(f *linkFault) bool { return slices.Contains(faults, f) })
 		close(n.healed)
 		n.healed = make(chan struct{})
 	}
@@ -80,7 +107,7 @@ func (n *network) link(from, to string, size int) (takes time.Duration, cut <-ch
 	defer n.mu.Unlock()
 	takes = 1 + rand.N(n.latency)
 	for _, f := range n.faults {
-		if (f.from != "" && f.from != from) || (f.to != "" && f.to != to) {
+		if !f.appliesTo(from, to) {
 			continue
 		}
 		if f.cut && size >= f.minSize {
@@ -92,6 +119,23 @@ func (n *network) link(from, to string, size int) (takes time.Duration, cut <-ch
 		}
 	}
 	return takes, cut
+}
+
+// connect returns the fate of a new connection: it is refused, or it must wait until a channel is
+// closed, or neither.
+func (n *network) connect(from, to string) (refused bool, wait <-chan struct{}) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, f := range n.faults {
+		if !f.appliesTo(from, to) {
+			continue
+		}
+		if f.dropConnects || (f.cut && f.minSize == 0) {
+			return false, n.healed
+		}
+		refused = refused || f.reject
+	}
+	return refused, nil
 }
 
 // sockets are the listeners and connections of one process.
@@ -115,6 +159,17 @@ func (s *sockets) closeAll() {
 		_ = socket.Close()
 	}
 	s.open = nil
+}
+
+// closeThoseWith closes the connections from and to an IP address.
+func (s *sockets) closeThoseWith(ip string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for socket := range s.open {
+		if c, ok := socket.(net.Conn); ok && hostOf(c.RemoteAddr().String()) == ip {
+			_ = c.Close()
+		}
+	}
 }
 
 func (s *sockets) track(socket interface{ Close() error }) {
@@ -152,12 +207,15 @@ func (s *sockets) DialContext(ctx context.Context, network, addr string) (net.Co
 		if s.ended() {
 			return nil, &net.OpError{Op: "dial", Net: network, Err: net.ErrClosed}
 		}
-		_, cut := s.net.link(s.From, hostOf(addr), 0)
-		if cut == nil {
+		refused, wait := s.net.connect(s.From, hostOf(addr))
+		if refused {
+			return nil, &net.OpError{Op: "dial", Net: network, Err: syscall.ECONNREFUSED}
+		}
+		if wait == nil {
 			break
 		}
 		select {
-		case <-cut:
+		case <-wait:
 		case <-ctx.Done():
 			return nil, &net.OpError{Op: "dial", Net: network, Err: ctx.Err()}
 		}

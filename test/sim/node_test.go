@@ -131,13 +131,11 @@ func (n *node) Kill() {
 func (n *node) Pause() {
 	p, resumed := n.process, make(chan struct{})
 	p.paused.Store(&resumed)
-	healFrom := n.world.net.add(&linkFault{from: n.ip, cut: true})
-	healTo := n.world.net.add(&linkFault{to: n.ip, cut: true})
+	plugIn := n.world.Unplug(n)
 	n.resume = func() {
 		p.paused.Store(nil)
 		close(resumed)
-		healFrom()
-		healTo()
+		plugIn()
 	}
 }
 
@@ -165,7 +163,7 @@ func (p *process) run(dir string, join []string) error {
 	metrics := prometheus.NewRegistry()
 	store, err := raftstore.Open(raftstore.Config{
 		NodeID: n.ID(), DataDir: dir, BindAddr: raftAddr, Network: p.sockets, SyncWrites: true,
-		Heartbeat: n.Timeout, Election: n.Timeout, LeaderLease: n.Timeout,
+		Heartbeat: n.Timeout, Election: n.Timeout,
 		SnapshotInterval: n.SnapshotInterval, SnapshotThreshold: n.SnapshotThreshold,
 		TrailingLogs: n.TrailingLogs, MaxAppendEntries: n.MaxAppendEntries, QueueDepth: n.QueueDepth,
 		SegmentSize: 1 << 20, Badger: store.BadgerOptions{ValueLogFileSize: 1 << 20}, Logger: log, Registerer: metrics,
@@ -195,7 +193,7 @@ func (p *process) run(dir string, join []string) error {
 	}, store)
 	svc := service.New(service.Config{
 		Backups: backups.Config{SpoolDir: filepath.Dir(dir)}, Logger: log,
-		ACL: n.world.RequiresTokens(), Admin: admin.Config{HealthTimeout: store.MinTimeout()},
+		ACL: n.world.RequiresTokens(), Admin: admin.Config{HealthTimeout: store.MinTimeout() * 4 / 5},
 	}, service.NodeOf(store), manager)
 	root := native.Frontend(svc, native.Config{Registerer: metrics, Gatherer: metrics})
 	root.Routes = append(root.Routes, consul.HostRoutes(svc, "", "")...)

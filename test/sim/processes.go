@@ -69,14 +69,13 @@ func (w *processWorld) NewNode(s Settings, founding int) Node {
 	}
 	w.nodes++
 	for name, value := range map[string]any{
-		"NODE_ID":              s.ID,
-		"HEARTBEAT_TIMEOUT":    s.Timeout,
-		"ELECTION_TIMEOUT":     s.Timeout,
-		"LEADER_LEASE_TIMEOUT": s.Timeout,
-		"SNAPSHOT_INTERVAL":    s.SnapshotInterval,
-		"SNAPSHOT_THRESHOLD":   s.SnapshotThreshold,
-		"TRAILING_LOGS":        s.TrailingLogs,
-		"MAX_APPEND_ENTRIES":   s.MaxAppendEntries,
+		"NODE_ID":            s.ID,
+		"HEARTBEAT_TIMEOUT":  s.Timeout,
+		"ELECTION_TIMEOUT":   s.Timeout,
+		"SNAPSHOT_INTERVAL":  s.SnapshotInterval,
+		"SNAPSHOT_THRESHOLD": s.SnapshotThreshold,
+		"TRAILING_LOGS":      s.TrailingLogs,
+		"MAX_APPEND_ENTRIES": s.MaxAppendEntries,
 	} {
 		n.SetEnv("KONSUL_RAFT_"+name, fmt.Sprint(value))
 	}

@@ -76,6 +76,14 @@ type Hardware interface {
 	// LoseLarge drops the large packets of a link, as a wrong MTU does. As with TCP, a connection
 	// delivers nothing after its first lost packet.
 	LoseLarge(from, to Node) (heal func())
+	// Reset breaks the connections between two nodes, and both ends notice it.
+	Reset(a, b Node)
+	// Reject is Reset, after which new connections between the nodes are refused.
+	Reject(a, b Node) (heal func())
+	// Unplug drops all packets from and to a node's address, also those of clients.
+	Unplug(n Node) (heal func())
+	// DropConnects lets no new connection to a node's address open or fail.
+	DropConnects(n Node) (heal func())
 }
 
 // Files names a part of a data directory.
@@ -97,7 +105,7 @@ type Applied struct {
 // Settings are the options in which the nodes of a cluster differ.
 type Settings struct {
 	ID string
-	// Timeout is the heartbeat timeout, the election timeout and the leader's lease.
+	// Timeout is the heartbeat timeout and the election timeout.
 	Timeout           time.Duration
 	SnapshotInterval  time.Duration
 	SnapshotThreshold uint64

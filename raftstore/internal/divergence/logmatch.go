@@ -14,7 +14,7 @@ import (
 
 // conflictElections is the number of election timeouts for which all messages of a conflicting
 // leader are refused. If a majority refuses them, it elects another leader in that time.
-const conflictElections = 20
+const conflictElections = 10
 
 // State is the part of fsm.FSM that a LogMatch reads.
 type State interface {

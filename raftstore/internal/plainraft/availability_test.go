@@ -44,6 +44,39 @@ func TestPlainRaftNoticesSilenceLate(t *testing.T) {
 	})
 }
 
+// A follower refuses pre-votes for as long as it names a leader, even one that is gone. A heartbeat
+// without a sender makes it forget that leader.
+func TestPlainRaftWaitsForALeaderThatHasExited(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		a := newNode(t, "a", threeVoters)
+		require.True(t, a.send(message{from: "b", term: 2, after: firstEntry}))
+		grantsPreVote := func() bool {
+			request := &raft.RequestPreVoteRequest{RPCHeader: header("c"), Term: 3, LastLogIndex: 1, LastLogTerm: 1}
+			var response raft.RequestPreVoteResponse
+			require.NoError(t, a.sender.RequestPreVote("a", a.addr, request, &response))
+			return response.Granted
+		}
+		time.Sleep(raftTimeout / 2)
+		require.False(t, grantsPreVote(), canGo("forgetLeader in transport/exit.go"))
+
+		require.True(t, a.send(message{from: "", term: 2}))
+		require.True(t, grantsPreVote(), "forgetLeader in transport/exit.go needs another way")
+		require.Equal(t, uint64(2), a.CurrentTerm())
+	})
+}
+
+// A follower campaigns at the request of any node, and so deposes its leader.
+func TestPlainRaftCampaignsForAFormerLeader(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		a := newNode(t, "a", threeVoters)
+		require.True(t, a.send(message{from: "b", term: 2, after: firstEntry}))
+		request := &raft.TimeoutNowRequest{RPCHeader: header("c")}
+		require.NoError(t, a.sender.TimeoutNow("a", a.addr, request, new(raft.TimeoutNowResponse)))
+		synctest.Wait()
+		require.Equal(t, uint64(3), a.CurrentTerm(), canGo("the sender's check in mayTakeOver"))
+	})
+}
+
 // A node that has just voted for b encourages c to campaign in the same term.
 func TestPlainRaftGrantsAPreVoteAfterItsVote(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {

@@ -20,8 +20,40 @@ func (t *Transport) accept() {
 		}
 		in := &accepted{Conn: conn, stall: t.StallTimeout, activity: &t.activity, ended: make(chan struct{})}
 		in.check = func() error { return t.refuseNonMember(raft.ServerID(node)) }
-		t.wg.Go(func() { t.serve(in, raft.ServerID(node)) })
+		from := raft.ServerID(node)
+		t.inbound.add(from, 1)
+		t.wg.Go(func() {
+			t.serve(in, from)
+			remaining := t.inbound.add(from, -1)
+			if remaining == 0 {
+				t.replaceIfExited(from)
+			}
+		})
 	}
+}
+
+// inbound counts the connections that each node has open to this one.
+type inbound struct {
+	mu   sync.Mutex
+	open map[raft.ServerID]int
+}
+
+// add changes a node's count by delta, and returns the result.
+func (in *inbound) add(id raft.ServerID, delta int) int {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	in.open[id] += delta
+	if in.open[id] == 0 {
+		delete(in.open, id)
+	}
+	return in.open[id]
+}
+
+// has reports whether a node has an open connection.
+func (in *inbound) has(id raft.ServerID) bool {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return in.open[id] > 0
 }
 
 // serve passes the messages of one connection on until it ends. Raft's transport does not say which

@@ -108,7 +108,7 @@ func (t *Transport) checkSender(r Raft, from raft.ServerID, cmd any) error {
 
 // alone reports whether this node is the only member of its cluster; see checkSender.
 func (t *Transport) alone(servers []raft.Server) bool {
-	return len(servers) == 1 && string(servers[0].ID) == t.Dialer.Identity.NodeID() && !t.Joining()
+	return len(servers) == 1 && servers[0].ID == t.self() && !t.Joining()
 }
 
 // checkTerm refuses terms that raft must not store. current is this node's term.

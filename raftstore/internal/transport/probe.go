@@ -30,10 +30,8 @@ type probe struct {
 func (t *Transport) Probe(term uint64, voters []raft.ServerID) {
 	t.probes.mu.Lock()
 	defer t.probes.mu.Unlock()
-	select {
-	case <-t.stop:
+	if t.isClosed() {
 		return
-	default:
 	}
 	for _, srv := range t.servers() {
 		if slices.Contains(voters, srv.ID) {
@@ -84,10 +82,8 @@ func (t *Transport) sendProbes(next <-chan probe) {
 
 // sendProbe sends the same heartbeat as raft does, and reports whether the voter accepted it.
 func (t *Transport) sendProbe(p probe) bool {
-	self := t.Dialer.Identity.NodeID()
-	addr := t.EncodePeer(raft.ServerID(self), t.LocalAddr())
-	header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(self), Addr: addr}
+	heartbeat := &raft.AppendEntriesRequest{RPCHeader: t.Header(), Term: p.term}
 	var resp raft.AppendEntriesResponse
-	err := t.AppendEntries(p.to.ID, p.to.Address, &raft.AppendEntriesRequest{RPCHeader: header, Term: p.term}, &resp)
+	err := t.AppendEntries(p.to.ID, p.to.Address, heartbeat, &resp)
 	return err == nil && resp.Success
 }

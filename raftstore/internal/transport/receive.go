@@ -30,7 +30,7 @@ func (t *Transport) prepare(from raft.ServerID, rpc *raft.RPC) error {
 	if err := t.permit(from, rpc.Command); err != nil {
 		return err
 	}
-	if _, ok := rpc.Command.(*raft.TimeoutNowRequest); ok && !t.MayCampaign(true) {
+	if _, ok := rpc.Command.(*raft.TimeoutNowRequest); ok && !t.mayTakeOver(from) {
 		return errNotCandidate
 	}
 	if t.Log.Flush.All() != nil {
@@ -49,6 +49,9 @@ func (t *Transport) prepare(from raft.ServerID, rpc *raft.RPC) error {
 		if err := t.refuseWhileVoting(); err != nil {
 			return err
 		}
+		if err := t.refuseRival(from, m); err != nil {
+			return err
+		}
 		t.acceptCandidate(&m.RPCHeader, m.LastLogTerm, m.LastLogIndex)
 	case *raft.RequestVoteRequest:
 		t.acceptCandidate(&m.RPCHeader, m.LastLogTerm, m.LastLogIndex)
@@ -56,6 +59,14 @@ func (t *Transport) prepare(from raft.ServerID, rpc *raft.RPC) error {
 		rpc.Reader = &checkedStream{from: rpc.Reader, check: func(r io.Reader) error { return t.CheckSnapshot(m, r) }}
 	}
 	return nil
+}
+
+// mayTakeOver reports whether this node may campaign because a leader asks it to. Raft does not
+// check the sender, so a delayed request would depose the next leader. A node without a leader
+// cannot tell, and accepts the request.
+func (t *Transport) mayTakeOver(from raft.ServerID) bool {
+	_, leader := t.node.Load().raft.LeaderWithID()
+	return (leader == from || leader == "") && t.MayCampaign(true)
 }
 
 // commitCompared keeps raft from committing entries that the message does not compare with the

@@ -34,7 +34,8 @@ func (t *Transport) AppendEntries(
 		return t.checkAddress(id, target)
 	}
 	sent := t.Acks.sending()
-	if err := t.contacts.call(id, target, func() error { return t.exchange(id, target, args, resp) }); err != nil {
+	send := repeated(func() error { return t.exchange(id, target, args, resp) })
+	if err := t.contacts.call(id, target, send); err != nil {
 		return err
 	}
 	if checkResponse := t.OnHeartbeatResponse.Load(); checkResponse != nil {
@@ -46,6 +47,7 @@ func (t *Transport) AppendEntries(
 	if resp.Success && resp.Term == args.Term {
 		t.Acks.received(id, args.Term, sent)
 		t.needs.responded(id)
+		t.stayConnected(id, target)
 	}
 	return nil
 }
@@ -121,10 +123,16 @@ func (t *Transport) RequestVote(
 func (t *Transport) RequestPreVote(
 	id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse,
 ) error {
+	t.awaitTurn(time.Now(), t.voters())
+	return t.requestPreVoteNow(id, target, args, resp)
+}
+
+func (t *Transport) requestPreVoteNow(
+	id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse,
+) error {
 	if !t.MayCampaign(false) {
 		return errNotCandidate
 	}
-	t.awaitTurn(raft.ServerID(args.ID))
 	err := t.contacts.call(id, target, repeated(func() error {
 		return t.NetworkTransport.RequestPreVote(id, peerAt(id, target), args, resp)
 	}))

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -37,6 +38,8 @@ type Options struct {
 	Joining func() bool
 	// IsNonMember reports whether a node counts as a non-member, whose messages are all refused.
 	IsNonMember func(id string) bool
+	// LastLog returns the term and the index of the last entry in this node's log or snapshot.
+	LastLog func() (term, index uint64)
 	// HasOlderLog reports whether this node's log is older than one that ends at term and index.
 	HasOlderLog func(term, index uint64) bool
 	// Admit checks a message of a permitted sender, and returns an error to refuse it.
@@ -67,6 +70,7 @@ type Raft interface {
 //     leader that has stepped down.
 //   - It limits what a heartbeat may change outside raft's main goroutine (receive.go).
 //   - It refuses messages of non-members, and impossible terms (permit.go).
+//   - It starts an election as soon as the leader's process has exited (exit.go).
 type Transport struct {
 	*raft.NetworkTransport
 	Options
@@ -75,7 +79,12 @@ type Transport struct {
 	needs    *needs
 	probes   probes
 	activity activity
+	inbound  inbound
 	log      hclog.Logger // without repetitions
+
+	reservation reservation
+	// connected has the ids of the members for which stayConnected runs.
+	connected sync.Map
 
 	// node is nil until Start, which closes started.
 	node    atomic.Pointer[node]
@@ -84,6 +93,8 @@ type Transport struct {
 	fast atomic.Pointer[func(raft.RPC)]
 	// mutedTerm is the last term in which this node sends no messages as the leader.
 	mutedTerm atomic.Uint64
+	// exitedTerm is the last term whose leader this node has seen exit.
+	exitedTerm atomic.Uint64
 	// newerTerm is the term of the last member that rejected a heartbeat because of its term.
 	newerTerm atomic.Uint64
 	// OnHeartbeatResponse is a test hook. It is called with each response to a heartbeat, before
@@ -120,6 +131,7 @@ func New(o Options) *Transport {
 		rpcs: make(chan raft.RPC), stop: make(chan struct{}), probes: probes{next: map[raft.ServerID]chan probe{}},
 	}
 	t.streams.responds = t.responds
+	t.inbound.open = map[raft.ServerID]int{}
 	t.NetworkTransport = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream: t.streams, MaxPool: maxPool, Timeout: ioTimeout, Logger: t.log,
 		MaxRPCsInFlight: 1, // no pipelines, see DESIGN.md
@@ -167,6 +179,20 @@ func (t *Transport) servers() []raft.Server {
 	return t.node.Load().raft.GetConfiguration().Configuration().Servers
 }
 
+// voters returns the voting members by the latest configuration, in a new slice.
+func (t *Transport) voters() []raft.Server {
+	return slices.DeleteFunc(slices.Clone(t.servers()), func(s raft.Server) bool { return s.Suffrage != raft.Voter })
+}
+
+// self is this node's id.
+func (t *Transport) self() raft.ServerID { return raft.ServerID(t.Dialer.Identity.NodeID()) }
+
+// Header returns the header for a message in this node's name.
+func (t *Transport) Header() raft.RPCHeader {
+	addr := t.EncodePeer(t.self(), t.LocalAddr())
+	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(t.self()), Addr: addr}
+}
+
 // Mute stops the messages that this node sends as the leader of term, so that the others elect
 // another one. Raft has no call that makes a leader step down, and its main goroutine may be
 // blocked. It steps down when it finds that its lease has expired.
@@ -188,9 +214,19 @@ func (t *Transport) SameNodeAt(addr raft.ServerAddress) bool {
 	return t.Listener.SameNodeAt(ctx, t.Dialer, string(addr))
 }
 
+// isClosed reports whether Close was called.
+func (t *Transport) isClosed() bool {
+	select {
+	case <-t.stop:
+		return true
+	default:
+		return false
+	}
+}
+
 // Close implements raft.WithClose. Idempotent.
 func (t *Transport) Close() error {
-	t.probes.mu.Lock() // Probe starts no goroutine after this
+	t.probes.mu.Lock() // Probe and stayConnected start no goroutine after this
 	t.once.Do(func() { close(t.stop) })
 	t.probes.keepOnly(nil)
 	t.probes.mu.Unlock()

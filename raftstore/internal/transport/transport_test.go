@@ -60,18 +60,19 @@ func pair(t *testing.T, respond func(raft.RPC)) (*Transport, *fakeRaft, *Transpo
 			t.Fatal(err)
 		}
 		tr := New(Options{
-			Joining:       func() bool { return false },
-			IsNonMember:   func(string) bool { return false },
-			Admit:         func(raft.ServerID, any) error { return nil },
-			Listener:      ln,
-			Dialer:        &peer.Dialer{Network: bubble.Network{}, Identity: id},
-			StallTimeout:  time.Minute,
-			Log:           log,
-			Acks:          NewAcks(),
-			MayCampaign:   func(bool) bool { return true },
-			CheckSnapshot: func(*raft.InstallSnapshotRequest, io.Reader) error { return nil },
-			Refused:       func(string) {},
-			Logger:        hclog.NewNullLogger(),
+			Joining:          func() bool { return false },
+			IsNonMember:      func(string) bool { return false },
+			Admit:            func(raft.ServerID, any) error { return nil },
+			Listener:         ln,
+			Dialer:           &peer.Dialer{Network: bubble.Network{}, Identity: id},
+			HeartbeatTimeout: time.Second,
+			StallTimeout:     time.Minute,
+			Log:              log,
+			Acks:             NewAcks(),
+			MayCampaign:      func(bool) bool { return true },
+			CheckSnapshot:    func(*raft.InstallSnapshotRequest, io.Reader) error { return nil },
+			Refused:          func(string) {},
+			Logger:           hclog.NewNullLogger(),
 		})
 		t.Cleanup(func() {
 			if err := tr.Close(); err != nil {
@@ -237,5 +238,23 @@ func TestEachResponseIsBounded(t *testing.T) {
 			require.NoError(t, ask(maxResponse/2))
 		}
 		require.ErrorContains(t, ask(maxResponse), outbound.ErrTooMuch.Error())
+	})
+}
+
+func TestAfterAnExitOneCandidateAtATimeGetsAPreVote(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		n1, _, n2 := pair(t, func(rpc raft.RPC) { rpc.Respond(&raft.RequestPreVoteResponse{Granted: true}, nil) })
+		n2.LastLog = func() (term, index uint64) { return 1, 5 }
+		n2.exitedTerm.Store(1)
+		ask := func(lastIndex uint64) error {
+			request := &raft.RequestPreVoteRequest{RPCHeader: header, Term: 2, LastLogTerm: 1, LastLogIndex: lastIndex}
+			return n1.requestPreVoteNow("n2", n2.LocalAddr(), request, new(raft.RequestPreVoteResponse))
+		}
+		require.NoError(t, ask(4))
+		require.True(t, n2.reservePreVote("n2"), "a candidate that is behind has reserved the pre-vote")
+		require.ErrorContains(t, ask(5), "another election")
+		time.Sleep(100 * time.Millisecond)
+		require.NoError(t, ask(5))
+		require.False(t, n2.reservePreVote("n2"), "it campaigns against the candidate that it supports")
 	})
 }

@@ -40,8 +40,7 @@ func TestRealCluster(t *testing.T) {
 	t.Parallel()
 	// A busy machine must not cause an election, which fails writes without idempotency keys.
 	cluster, c := startCluster(t, map[string]string{
-		"KONSUL_RAFT_HEARTBEAT_TIMEOUT":    "2s",
-		"KONSUL_RAFT_LEADER_LEASE_TIMEOUT": "2s",
+		"KONSUL_RAFT_HEARTBEAT_TIMEOUT": "2s",
 	})
 	t.Run("odd keys and values survive every path", func(t *testing.T) { oddKeys(testkit.Context(t), t, c) })
 	t.Run("conditions", func(t *testing.T) { conditions(testkit.Context(t), t, c) })

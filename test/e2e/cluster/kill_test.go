@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
@@ -41,6 +43,23 @@ func killedLeaderScenario(t testing.TB) {
 	c.Verify(t, load.Ledger)
 	killAll(t, c)
 	c.Verify(t, load.Ledger)
+}
+
+// The log shows that no timeout has caused the election, so this test needs no clock.
+func TestAKilledLeaderIsReplacedWithoutATimeout(t *testing.T) {
+	harness.Parallel(t)
+	c := three(t, "KONSUL_RAFT_HEARTBEAT_TIMEOUT", "3s")
+	old := c.Leader()
+	for _, n := range c.Nodes {
+		mustPut(t, n, "k", "before") // so each node knows the leader
+	}
+	old.Kill9()
+	mustPut(t, c.Other(old), "k", "after") // the election has succeeded
+	var logs string
+	for _, n := range c.Nodes {
+		logs += n.Log(1 << 20)
+	}
+	require.Contains(t, logs, "the leader has exited, starting an election")
 }
 
 // killAll kills all nodes at nearly the same time and starts them again.

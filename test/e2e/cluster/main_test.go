@@ -32,7 +32,7 @@ func stable(t testing.TB, env ...string) *harness.Cluster {
 // cause no election.
 func stableSettings(env ...string) map[string]string {
 	if harness.Light() {
-		env = append(env, "KONSUL_RAFT_HEARTBEAT_TIMEOUT", "3s", "KONSUL_RAFT_LEADER_LEASE_TIMEOUT", "3s")
+		env = append(env, "KONSUL_RAFT_HEARTBEAT_TIMEOUT", "3s")
 	}
 	return settings(env...)
 }
