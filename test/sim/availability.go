@@ -85,6 +85,13 @@ func (r *run) checkProgress() error {
 		p.writers = append(p.writers, w)
 	}
 	for end := r.now() + r.Duration; r.now() < end; {
+		p.restartDeposed()
+		if err := p.awaitRecovery(); err != nil {
+			return err
+		}
+		if err := p.harmlessRound(); err != nil {
+			return err
+		}
 		if err := p.round(); err != nil {
 			return err
 		}
@@ -102,10 +109,6 @@ func (r *run) allVote() error {
 
 // round may slow down some nodes, then lets a minority fail, and finally heals all nodes.
 func (p *progressCheck) round() error {
-	p.restartDeposed()
-	if err := p.awaitRecovery(); err != nil {
-		return err
-	}
 	for _, kind := range p.slowdowns {
 		if p.rand.IntN(3) > 0 {
 			kind.cause(p.run, p.leaderOrAny())

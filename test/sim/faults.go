@@ -30,6 +30,8 @@ const (
 
 var faultKinds = []faultKind{
 	{name: "crash", cause: (*run).crash, effect: failsNode},
+	{name: "crash-silently", cause: (*run).crashSilently, hardware: true, effect: failsNode},
+	{name: "crash-container", cause: (*run).crashContainer, hardware: true, effect: failsNode},
 	{name: "crash-all", cause: (*run).crashAll},
 	{name: "crash-collecting", cause: (*run).crashCollecting, hardware: true},
 	{name: "stop", cause: (*run).stop},
@@ -37,6 +39,8 @@ var faultKinds = []faultKind{
 	{name: "isolate", cause: (*run).isolate, network: true, effect: failsNode},
 	{name: "one-way", cause: (*run).cutOneWay, network: true, effect: failsNode},
 	{name: "partial", cause: (*run).cutPartly, network: true, effect: failsNode},
+	{name: "reset", cause: (*run).reset, hardware: true, effect: failsNode},
+	{name: "reject", cause: (*run).reject, hardware: true, effect: failsNode},
 	{name: "lose-large", cause: (*run).loseLarge, hardware: true, effect: failsNode},
 	{name: "hung-sync", cause: (*run).hangSyncs, hardware: true, effect: failsNode},
 	{name: "slow-sync", cause: (*run).slowSyncs, hardware: true, effect: slowsDisks},
@@ -180,7 +184,31 @@ func (r *run) disturbProcess(m *member, state string, cause, heal func()) {
 	}})
 }
 
+// crash ends a process, whose connections are closed.
 func (r *run) crash(m *member) { r.disturbProcess(m, "is killed", m.Kill, m.Start) }
+
+// crashSilently ends a process together with its machine, so the others notice only silence.
+func (r *run) crashSilently(m *member) {
+	r.crashBehind(m, "is killed in silence", r.world.Hardware().Unplug)
+}
+
+// crashContainer ends a process whose address vanishes with it, as after `docker kill`.
+func (r *run) crashContainer(m *member) {
+	r.crashBehind(m, "is killed with its address", r.world.Hardware().DropConnects)
+}
+
+// crashBehind kills a node behind a fault of its network, which lasts until its next start.
+func (r *run) crashBehind(m *member, state string, fault func(Node) (heal func())) {
+	var heal func()
+	kill := func() {
+		heal = fault(m.Node)
+		m.Kill()
+	}
+	r.disturbProcess(m, state, kill, func() {
+		heal()
+		m.Start()
+	})
+}
 
 func (r *run) crashAll(*member) {
 	if r.rand.IntN(3) > 0 { // or the cluster would hardly ever serve
@@ -263,6 +291,21 @@ func (r *run) cutPartly(m *member) {
 	r.disturbLinks(m.ID()+" is cut off from "+ids(others), linksBetween(m, others), r.world.Network().Cut)
 }
 
+// reset breaks all connections between a node and the others, which can connect again at once.
+func (r *run) reset(m *member) {
+	r.logf("the connections of %s are reset", m.ID())
+	for _, other := range r.others(m) {
+		r.world.Hardware().Reset(m.Node, other.Node)
+	}
+}
+
+// reject puts a firewall that refuses connections between a node and some of the others.
+func (r *run) reject(m *member) {
+	others := r.others(m)
+	others = others[r.rand.IntN(len(others)):]
+	r.disturbLinks(m.ID()+" is rejected by "+ids(others), linksFrom(m, others), r.world.Hardware().Reject)
+}
+
 // largePacket is the size in bytes from which Hardware.LoseLarge drops a packet.
 const largePacket = 1400
 
@@ -287,7 +330,7 @@ func (r *run) groupWith(m *member) []*member {
 	return append(others[:count], m)
 }
 
-// longestDelay keeps a round trip within the leader's lease, which Raft requires.
+// longestDelay keeps a round trip within the heartbeat timeout, which Raft requires.
 const longestDelay = 100 * time.Millisecond
 
 // delayLinks delays all packets that some nodes send to other nodes.

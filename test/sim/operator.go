@@ -15,6 +15,8 @@ const (
 	maxJoins = 3
 	// operatorTimeout is above the time that nodes allow for their own part of such a request.
 	operatorTimeout = 70 * time.Second
+	// heartbeatTimeout is the default of raft.heartbeat_timeout.
+	heartbeatTimeout = time.Second
 )
 
 // role is a node's part in Raft's configuration.
@@ -40,7 +42,7 @@ type member struct {
 func (r *run) addMember() *member {
 	s := Settings{
 		ID:                fmt.Sprint("n", len(r.members)+1),
-		Timeout:           pick(r.rand, 500*time.Millisecond, 500*time.Millisecond, time.Second, 2*time.Second),
+		Timeout:           pick(r.rand, 500*time.Millisecond, heartbeatTimeout, heartbeatTimeout, 2*time.Second),
 		SnapshotInterval:  pick(r.rand, time.Second, 3*time.Second, 30*time.Second),
 		SnapshotThreshold: pick[uint64](r.rand, 20, 200, 8192),
 		TrailingLogs:      pick[uint64](r.rand, 1, 10, 100, 10240),
@@ -50,7 +52,7 @@ func (r *run) addMember() *member {
 	}
 	switch {
 	case r.checksProgress: // its bound holds for the defaults
-		s.Timeout, s.MaxAppendEntries = 500*time.Millisecond, 512
+		s.Timeout, s.MaxAppendEntries = heartbeatTimeout, 512
 	case r.Seed%4 == 0: // the clients can fill this queue, so that writes displace each other
 		s.QueueDepth = 5
 	}
