@@ -52,6 +52,10 @@ var availabilityRows = []availabilityRow{
 	{name: "hung-disk", title: "leader's disk hangs", fault: (*injector).hangDisk, tools: []string{"strace"}},
 	{name: "large-packets", title: "leader's large packets are lost", fault: (*injector).dropLargePackets,
 		firewall: true, valueSize: 2 << 10, tools: []string{"iptables", "ip", "unshare", "setpriv"}},
+	{name: "all-pause", title: "all nodes pause for 0.7 s, every 2 s", fault: (*injector).pauseAll},
+	{name: "starved", title: "starved processors", fault: starveBy(2)},
+	{name: "starved-twice", title: "the same, with half the processor time", fault: starveBy(4)},
+	{name: "slow-syncs", title: "every fsync takes 1.5 s", fault: (*injector).crawlAllDisks, tools: []string{"strace"}},
 	{name: "watch", title: "from a put to a watch, in a quiet cluster"},
 }
 
@@ -92,7 +96,8 @@ func parseAvailability(args []string) (*availabilityRun, error) {
 	f.StringVar(&r.dir, "dir", ".", "where to create the temporary directory for all data; it selects the disk")
 	systems := f.String("systems", "konsul,etcd", "systems to compare; also konsul-before")
 	rows := f.String("rows", strings.Join(names, ","),
-		"rows to measure; slow-disks and hung-disk need root and strace, large-packets needs root and iptables")
+		"rows to measure; slow-disks, hung-disk and slow-syncs need root and strace, "+
+			"large-packets needs root and iptables")
 	f.DurationVar(&r.duration, "duration", minFaultDuration, "duration of each fault")
 	f.IntVar(&r.repetitions, "repetitions", 1, "measurements of each row and system")
 	if err := f.Parse(args); err != nil {
@@ -177,6 +182,11 @@ func (r *availabilityRun) measure(ctx context.Context, s system, row availabilit
 	ctx, cancel := context.WithTimeout(ctx, r.duration+time.Minute)
 	defer cancel()
 	r.versions[s.name()] = s.version()
+	witness := s.members(members - 1)[0] // this member runs after every fault
+	termBefore, err := s.raftTerm(ctx, witness)
+	if err != nil {
+		return fmt.Errorf("reading the term before the fault: %w", err)
+	}
 	var m impact
 	if row.fault == nil {
 		m, err = measureWatchDelay(ctx, s)
@@ -186,10 +196,15 @@ func (r *availabilityRun) measure(ctx context.Context, s system, row availabilit
 	if err != nil {
 		return err
 	}
+	termAfter, err := s.raftTerm(ctx, witness)
+	if err != nil {
+		return fmt.Errorf("reading the term after the fault: %w", err)
+	}
+	m.elections = int(termAfter - termBefore)
 	key := rowAndSystem{row.name, s.name()}
 	r.results[key] = append(r.results[key], m)
-	fmt.Fprintf(os.Stderr, "%-13s %-15s %4d failed calls  %d lost locks  clients, the leader's first: %v\n",
-		s.name(), row.name, m.failedCalls, m.lostLocks, m.waits)
+	fmt.Fprintf(os.Stderr, "%-13s %-15s %d elections  %4d failed calls  %d lost locks  clients, the leader's first: %v\n",
+		s.name(), row.name, m.elections, m.failedCalls, m.lostLocks, m.waits)
 	return nil
 }
 
@@ -269,9 +284,9 @@ func (r *availabilityRun) report(w io.Writer) {
 		members, callInterval, callTimeout, heldLockTTL)
 	fmt.Fprint(w, "\n| |")
 	for _, name := range r.systems {
-		fmt.Fprintf(w, " %s | failed calls | lost locks |", name)
+		fmt.Fprintf(w, " %s | elections | failed calls | lost locks |", name)
 	}
-	fmt.Fprintf(w, "\n|---|%s\n", strings.Repeat("--:|--:|--:|", len(r.systems)))
+	fmt.Fprintf(w, "\n|---|%s\n", strings.Repeat("--:|--:|--:|--:|", len(r.systems)))
 	for _, row := range r.rows {
 		fmt.Fprintf(w, "| %s |", row.title)
 		for _, name := range r.systems {
@@ -281,16 +296,17 @@ func (r *availabilityRun) report(w io.Writer) {
 	}
 }
 
-// impactCells returns three cells: the median wait with its range, and the sums of the failed calls
-// and the lost locks.
+// impactCells returns four cells: the median wait with its range, and the sums of the elections,
+// the failed calls and the lost locks.
 func impactCells(repetitions []impact) string {
 	if len(repetitions) == 0 {
-		return " | | |"
+		return " | | | |"
 	}
 	var waits []waitTime
 	var sum impact
 	for _, m := range repetitions {
 		waits = append(waits, m.worstWait())
+		sum.elections += m.elections
 		sum.calls += m.calls
 		sum.failedCalls += m.failedCalls
 		sum.locks += m.locks
@@ -302,7 +318,8 @@ func impactCells(repetitions []impact) string {
 		wait += fmt.Sprintf(" (%s to %s)", waits[0], waits[len(waits)-1])
 	}
 	if sum.calls == 0 {
-		return fmt.Sprintf(" %s | | |", wait)
+		return fmt.Sprintf(" %s | %d | | |", wait, sum.elections)
 	}
-	return fmt.Sprintf(" %s | %d of %d | %d of %d |", wait, sum.failedCalls, sum.calls, sum.lostLocks, sum.locks)
+	return fmt.Sprintf(" %s | %d | %d of %d | %d of %d |",
+		wait, sum.elections, sum.failedCalls, sum.calls, sum.lostLocks, sum.locks)
 }

@@ -34,14 +34,14 @@ func impactOfOutage(t *testing.T, d time.Duration) impact {
 func TestAHangingCallDoesNotDelayLaterCalls(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		m := impactOfOutage(t, time.Second)
-		require.Equal(t, " **1.02 s** | 50 of 350 | 0 of 0 |", impactCells([]impact{m}))
+		require.Equal(t, " **1.02 s** | 0 | 50 of 350 | 0 of 0 |", impactCells([]impact{m}))
 	})
 }
 
 func TestAnOutageThatOutlastsTheMeasurementIsMarked(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		m := impactOfOutage(t, time.Hour)
-		require.Equal(t, " **over 12.01 s** | 350 of 350 | 0 of 0 |", impactCells([]impact{m}))
+		require.Equal(t, " **over 12.01 s** | 0 | 350 of 350 | 0 of 0 |", impactCells([]impact{m}))
 	})
 }
 
@@ -56,7 +56,7 @@ func TestTheTableHasTheMedianOfTheWorstClients(t *testing.T) {
 	var all []impact
 	for _, worst := range []time.Duration{4 * time.Second, time.Second, 2 * time.Second} {
 		waits := []waitTime{{Duration: time.Millisecond}, {Duration: worst}}
-		all = append(all, impact{waits: waits, calls: 10, failedCalls: 2, locks: 2, lostLocks: 1})
+		all = append(all, impact{waits: waits, elections: 1, calls: 10, failedCalls: 2, locks: 2, lostLocks: 1})
 	}
-	require.Equal(t, " **2.00 s** (1.00 s to 4.00 s) | 6 of 30 | 3 of 6 |", impactCells(all))
+	require.Equal(t, " **2.00 s** (1.00 s to 4.00 s) | 3 | 6 of 30 | 3 of 6 |", impactCells(all))
 }

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strconv"
 	"strings"
 	"syscall"
@@ -19,6 +20,13 @@ import (
 const (
 	// slowSync is the time that a slow disk adds to each sync.
 	slowSync = 300 * time.Millisecond
+	// crawlingSync is the same for a disk that is hardly usable.
+	crawlingSync = 1500 * time.Millisecond
+	// All members stop for shortPause in each pauseInterval.
+	shortPause    = 700 * time.Millisecond
+	pauseInterval = 2 * time.Second
+	// lowestPriority gives a thread about 1.5 % of the processor time of an ordinary one.
+	lowestPriority = 19
 	// largePacket is the size in bytes from which a packet is lost. Heartbeats are smaller.
 	largePacket = 1400
 )
@@ -47,7 +55,7 @@ func (in *injector) verify(faulty int) (err error) {
 	return err
 }
 
-// cleanUp removes the tracers and the firewall rules.
+// cleanUp ends the pauses, and removes the tracers, the busy loops and the firewall rules.
 func (in *injector) cleanUp() (err error) {
 	for _, cleanup := range in.cleanups {
 		err = errors.Join(err, cleanup())
@@ -60,8 +68,68 @@ func (in *injector) kill(member int) error { return in.system.process(member).Ki
 
 func (in *injector) freeze(member int) error {
 	pid := in.system.process(member).PID()
-	in.checks = append(in.checks, func() error { return expectStatus(pid, "State:\tT (stopped)") })
+	in.checks = append(in.checks, func() error { return expectStatus(pid, stopped) })
 	return syscall.Kill(pid, syscall.SIGSTOP)
+}
+
+// pauseAll stops all members together, again and again, as a host does that they share.
+func (in *injector) pauseAll(int) error {
+	ctx, cancel := context.WithCancel(context.Background())
+	ended := make(chan error, 1)
+	go func() {
+		var err error
+		for err == nil && ctx.Err() == nil {
+			err = in.signalAll(syscall.SIGSTOP)
+			harness.Hold(ctx, shortPause)
+			err = errors.Join(err, in.signalAll(syscall.SIGCONT))
+			harness.Hold(ctx, pauseInterval-shortPause)
+		}
+		ended <- err
+	}()
+	in.cleanups = append(in.cleanups, func() error {
+		cancel()
+		return <-ended
+	})
+	return testkit.Poll(shortPause, func() error { return expectStatus(in.system.process(0).PID(), stopped) })
+}
+
+func (in *injector) signalAll(signal syscall.Signal) (err error) {
+	for _, pid := range in.system.pids() {
+		err = errors.Join(err, syscall.Kill(pid, signal))
+	}
+	return err
+}
+
+// starveBy returns a fault in which busy loops, so many for each processor, take nearly all time
+// from the members. The clients keep their priority.
+func starveBy(busyLoops int) func(*injector, int) error {
+	return func(in *injector, _ int) error { return in.starve(busyLoops) }
+}
+
+func (in *injector) starve(busyLoops int) error {
+	for _, pid := range in.system.pids() {
+		// A member leads a process group, and only a group's priority applies to all threads.
+		if err := syscall.Setpriority(syscall.PRIO_PGRP, pid, lowestPriority); err != nil {
+			return fmt.Errorf("lowering the priority of process %d: %w", pid, err)
+		}
+	}
+	for range busyLoops * runtime.NumCPU() {
+		loop, err := harness.StartProcess([]string{"sh", "-c", "while :; do :; done"}, nil, "", os.DevNull)
+		if err != nil {
+			return err
+		}
+		in.cleanups = append(in.cleanups, loop.Kill)
+		in.checks = append(in.checks, func() error { return expectStatus(loop.PID(), "State:\tR (running)") })
+	}
+	return nil
+}
+
+// crawlAllDisks adds crawlingSync to each sync of each member.
+func (in *injector) crawlAllDisks(int) (err error) {
+	for member := range members {
+		err = errors.Join(err, in.delaySyncs(member, crawlingSync))
+	}
+	return err
 }
 
 func (in *injector) hangDisk(member int) error { return in.delaySyncs(member, time.Hour) }
@@ -115,6 +183,9 @@ func (in *injector) delaySyncs(member int, delay time.Duration) error {
 		return expectStatus(pid, fmt.Sprint("TracerPid:\t", tracer.PID()))
 	})
 }
+
+// stopped is the status of a thread after SIGSTOP.
+const stopped = "State:\tT (stopped)"
 
 // expectStatus returns an error unless the status file of each thread of a process has this line.
 func expectStatus(pid int, line string) error {

@@ -153,11 +153,11 @@ func (k *konsul) findLeader(ctx context.Context) (int, error) {
 	return slices.Index(k.addresses, k.leader), err
 }
 
-func (k *konsul) raftTerm(ctx context.Context) (uint64, error) {
+func (k *konsul) raftTerm(ctx context.Context, address string) (uint64, error) {
 	admin := k.access
 	admin.token = k.management
 	var status harness.Status
-	err := admin.request(ctx, http.MethodGet, k.leader+"/cluster/status", nil, &status)
+	err := admin.request(ctx, http.MethodGet, address+"/cluster/status", nil, &status)
 	return status.Term, err
 }
 

@@ -100,14 +100,14 @@ func observeMaintenance(ctx context.Context, s system, d time.Duration, load fun
 
 // countElections calls work, and returns how much the Raft term has grown meanwhile.
 func countElections(ctx context.Context, s system, work func() error) (uint64, error) {
-	before, err := s.raftTerm(ctx)
+	before, err := s.raftTerm(ctx, s.members(0)[0])
 	if err != nil {
 		return 0, err
 	}
 	if err := work(); err != nil {
 		return 0, err
 	}
-	after, err := s.raftTerm(ctx)
+	after, err := s.raftTerm(ctx, s.members(0)[0])
 	if err != nil {
 		return 0, err
 	}

@@ -43,8 +43,9 @@ type system interface {
 	connect(addresses []string, options clientOptions) (Target, error)
 	// completed reads from the metrics what the members have done since their start.
 	completed(ctx context.Context) (completed, error)
-	// raftTerm returns the current term. Each election raises it, even if it elects no leader.
-	raftTerm(ctx context.Context) (uint64, error)
+	// raftTerm returns the term of the member at an address. Each election raises it, even if it
+	// elects no leader.
+	raftTerm(ctx context.Context, address string) (uint64, error)
 	// findLeader waits until all members have a leader, and returns the leader's position in pids.
 	findLeader(ctx context.Context) (int, error)
 	process(position int) *harness.Process

@@ -122,6 +122,8 @@ type impact struct {
 	waits              []waitTime
 	calls, failedCalls int
 	locks, lostLocks   int
+	// elections is the number of terms that have begun.
+	elections int
 }
 
 func (m impact) worstWait() waitTime { return slices.MaxFunc(m.waits, compareWaits) }
