@@ -29,7 +29,7 @@ var renewalDelays = map[string]func(n int32) time.Duration{
 	},
 }
 
-// delayRenewals delays the requests whose path ends with suffix, and drops those that are cancelled.
+// delayRenewals delays the requests whose path ends with suffix, and drops cancelled ones.
 func delayRenewals(suffix string, delay func(n int32) time.Duration, respond respondFunc) respondFunc {
 	var renewals atomic.Int32
 	return running(healthy, func(w http.ResponseWriter, r *http.Request, n int) {
@@ -93,7 +93,7 @@ func TestOnlyAHedgedHeartbeatStaysAtANodeThatIsNotReady(t *testing.T) {
 	})
 }
 
-// On starved processors a node is sometimes silent for a second, while another one responds at once.
+// A starved node is sometimes silent for a second, while another one responds at once.
 func TestAWriteThatIsAsSlowAsTheLastOneStays(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		starved := script(delayed(900*time.Millisecond, healthy), delayed(1500*time.Millisecond, healthy))

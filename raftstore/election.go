@@ -38,7 +38,7 @@ func (n *node) leaderExited() bool { return n.trans != nil && n.trans.LeaderExit
 // finish on slow disks. See DESIGN.md, "Elections".
 type electionTimer struct {
 	*node
-	// waitsSince is since when this node has been a follower with a configuration. Only run uses it.
+	// waitsSince is when this node became a follower with a configuration. Only run uses it.
 	waitsSince time.Time
 
 	mu sync.Mutex // guards the fields below, and the timeouts in Raft's configuration
@@ -83,7 +83,7 @@ func (e *electionTimer) electionDue() (due time.Time, ok bool) {
 		return due, false
 	}
 	contact := e.raft.LastContact()
-	if contact.IsZero() { // a node that has just started has no leader to be patient with
+	if contact.IsZero() { // a node that has just started has no leader that might be paused
 		return e.waitsSince.Add(e.cfg.Heartbeat * 3 / 4), true
 	}
 	_, _, hasLeader := e.Leader()
@@ -129,7 +129,8 @@ func (e *electionTimer) setSlowJoiner(slow bool) {
 }
 
 // timeoutsLocked returns the timeouts that Raft should have. The other disks may be slower than
-// this one, so each failed term after the first doubles the configured part of the election timeout.
+// this one, so each failed term after the first doubles the configured part of the election
+// timeout.
 func (e *electionTimer) timeoutsLocked() (heartbeat, election time.Duration) {
 	if e.slowJoiner {
 		return joinerSlowdown * e.cfg.Heartbeat, joinerSlowdown * e.cfg.Election

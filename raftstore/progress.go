@@ -107,7 +107,10 @@ func (w *progressWatch) check() {
 // for it is short.
 func (w *progressWatch) handTo(voter raft.Server) {
 	select {
-	case <-w.leader.transfers.askToCampaign(voter):
+	case err := <-w.leader.transfers.askToCampaign(voter):
+		if err != nil {
+			w.log.Warn("a voter did not take over the leadership", "node", voter.ID, "error", err)
+		}
 	case <-time.After(w.cfg.Heartbeat / 10):
 	}
 }

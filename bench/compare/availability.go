@@ -203,7 +203,8 @@ func (r *availabilityRun) measure(ctx context.Context, s system, row availabilit
 	m.elections = int(termAfter - termBefore)
 	key := rowAndSystem{row.name, s.name()}
 	r.results[key] = append(r.results[key], m)
-	fmt.Fprintf(os.Stderr, "%-13s %-15s %d elections  %4d failed calls  %d lost locks  clients, the leader's first: %v\n",
+	fmt.Fprintf(os.Stderr,
+		"%-13s %-15s %d elections  %4d failed calls  %d lost locks  clients, the leader's first: %v\n",
 		s.name(), row.name, m.elections, m.failedCalls, m.lostLocks, m.waits)
 	return nil
 }

@@ -46,7 +46,7 @@ const settleTime = 5 * time.Second
 
 // monitors has the running checks of a client. All requests that wait for one node share them.
 type monitors struct {
-	// latency is how long the last ordinary request has waited for its response, as a time.Duration.
+	// latency is the response time of the last ordinary request, as a time.Duration.
 	latency atomic.Int64
 
 	mu      sync.Mutex
@@ -108,8 +108,8 @@ func (c *Caller) monitor(ch *check, address *endpoint, req *Request, cancel cont
 	}
 }
 
-// firstRun returns how long a request waits before a check begins. A request is not suspect while it
-// is about as slow as the last one: in a slow cluster, chance decides which node's probe returns
+// firstRun returns how long a request waits before a check begins. A request is not suspect while
+// it is about as slow as the last one: in a slow cluster, chance decides which node's probe returns
 // first, and each request that ends must be repeated.
 func (s *monitors) firstRun(ch *check) time.Duration {
 	usual := time.Duration(s.latency.Load())

@@ -269,7 +269,7 @@ type host struct {
 
 	network *http.Transport
 	cut     atomic.Bool // its packets to the servers are lost
-	// renewalDelay is added to each renewal of its lease on the way to a server, as a time.Duration.
+	// renewalDelay is added to each renewal on its way to a server, as a time.Duration.
 	renewalDelay atomic.Int64
 
 	mu   sync.Mutex
