@@ -178,29 +178,23 @@ func (r *availabilityRun) measureAll(ctx context.Context) (failures error) {
 }
 
 // measure adds one measurement to the results.
-func (r *availabilityRun) measure(ctx context.Context, s system, row availabilityRow) (err error) {
+func (r *availabilityRun) measure(ctx context.Context, s system, row availabilityRow) error {
 	ctx, cancel := context.WithTimeout(ctx, r.duration+time.Minute)
 	defer cancel()
 	r.versions[s.name()] = s.version()
-	witness := s.members(members - 1)[0] // this member runs after every fault
-	termBefore, err := s.raftTerm(ctx, witness)
-	if err != nil {
-		return fmt.Errorf("reading the term before the fault: %w", err)
-	}
 	var m impact
-	if row.fault == nil {
-		m, err = measureWatchDelay(ctx, s)
-	} else {
-		m, err = r.measureWithLocks(ctx, s, row)
-	}
+	elections, err := countElections(ctx, s, func() (err error) {
+		if row.fault == nil {
+			m, err = measureWatchDelay(ctx, s)
+		} else {
+			m, err = r.measureWithLocks(ctx, s, row)
+		}
+		return err
+	})
 	if err != nil {
 		return err
 	}
-	termAfter, err := s.raftTerm(ctx, witness)
-	if err != nil {
-		return fmt.Errorf("reading the term after the fault: %w", err)
-	}
-	m.elections = int(termAfter - termBefore)
+	m.elections = elections
 	key := rowAndSystem{row.name, s.name()}
 	r.results[key] = append(r.results[key], m)
 	fmt.Fprintf(os.Stderr,

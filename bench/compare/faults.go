@@ -125,21 +125,14 @@ func (in *injector) starve(busyLoops int) error {
 }
 
 // crawlAllDisks adds crawlingSync to each sync of each member.
-func (in *injector) crawlAllDisks(int) (err error) {
-	for member := range members {
-		err = errors.Join(err, in.delaySyncs(member, crawlingSync))
-	}
-	return err
-}
+func (in *injector) crawlAllDisks(int) error { return in.delayAllSyncs(crawlingSync) }
 
 func (in *injector) hangDisk(member int) error { return in.delaySyncs(member, time.Hour) }
 
 // slowAllDisks adds slowSync to each sync of each member.
 func (in *injector) slowAllDisks(ctx context.Context, c Target) error {
-	for member := range members {
-		if err := in.delaySyncs(member, slowSync); err != nil {
-			return err
-		}
+	if err := in.delayAllSyncs(slowSync); err != nil {
+		return err
 	}
 	begin := time.Now()
 	if err := callOnce(ctx, c, smallPut); err != nil {
@@ -148,6 +141,16 @@ func (in *injector) slowAllDisks(ctx context.Context, c Target) error {
 	took := time.Since(begin)
 	if took < slowSync {
 		return fmt.Errorf("a put took %s, although each sync should take %s", took, slowSync)
+	}
+	return nil
+}
+
+// delayAllSyncs calls delaySyncs for each member.
+func (in *injector) delayAllSyncs(delay time.Duration) error {
+	for member := range members {
+		if err := in.delaySyncs(member, delay); err != nil {
+			return err
+		}
 	}
 	return nil
 }

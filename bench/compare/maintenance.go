@@ -98,18 +98,20 @@ func observeMaintenance(ctx context.Context, s system, d time.Duration, load fun
 	return m, err
 }
 
-// countElections calls work, and returns how much the Raft term has grown meanwhile.
+// countElections calls work, and returns how much the Raft term has grown meanwhile. It asks the
+// second follower, which runs after every fault of the benchmarks.
 func countElections(ctx context.Context, s system, work func() error) (uint64, error) {
-	before, err := s.raftTerm(ctx, s.members(0)[0])
+	witness := s.members(members - 1)[0]
+	before, err := s.raftTerm(ctx, witness)
 	if err != nil {
-		return 0, err
+		return 0, fmt.Errorf("reading the term before the measurement: %w", err)
 	}
 	if err := work(); err != nil {
 		return 0, err
 	}
-	after, err := s.raftTerm(ctx, s.members(0)[0])
+	after, err := s.raftTerm(ctx, witness)
 	if err != nil {
-		return 0, err
+		return 0, fmt.Errorf("reading the term after the measurement: %w", err)
 	}
 	return after - before, nil
 }

@@ -123,7 +123,7 @@ type impact struct {
 	calls, failedCalls int
 	locks, lostLocks   int
 	// elections is the number of terms that have begun.
-	elections int
+	elections uint64
 }
 
 func (m impact) worstWait() waitTime { return slices.MaxFunc(m.waits, compareWaits) }
