@@ -131,7 +131,7 @@ func (r *Registration) run(sent time.Time) {
 	for failures := 0; sleep.For(r.ctx, wait) == nil; {
 		sent = time.Now()
 		every := r.every()
-		again, err := r.beat()
+		again, err := r.beat(every)
 		if again != nil {
 			r.options.OnRegister(*again)
 		}
@@ -148,12 +148,13 @@ func (r *Registration) run(sent time.Time) {
 }
 
 // beat sends one heartbeat, or registers the instance again if it is lost. Registering every time
-// would be simpler, but would overwrite a successor with the same id.
-func (r *Registration) beat() (again *RegisterResult, err error) {
+// would be simpler, but would overwrite a successor with the same id. every is the interval of the
+// heartbeats.
+func (r *Registration) beat(every time.Duration) (again *RegisterResult, err error) {
 	r.beating.Lock()
 	defer r.beating.Unlock()
 	registered := r.registered
-	lost, err := apicall.Hedge(max(r.every(), time.Second), func() (bool, error) { return r.renew(registered) })
+	lost, err := apicall.Hedge(max(every, time.Second), func() (bool, error) { return r.renew(registered) })
 	if !lost {
 		return nil, err
 	}

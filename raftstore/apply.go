@@ -165,8 +165,8 @@ func (w *writer) applyAnywhere(ctx context.Context, p *Proposal, data []byte) (*
 var errSteppedDown = fmt.Errorf("%w: it has stepped down because it committed nothing: use another node", ErrNotReady)
 
 // mayAwaitLeader returns ErrNotReady if a write should go to another node instead of waiting here
-// for an election. A stalled node cannot store the next leader's term, and the fault that has just
-// ended a leadership may also block forwarding.
+// for an election: this node has just stepped down, or is stalled and cannot store the next
+// leader's term.
 func (w *writer) mayAwaitLeader() error {
 	if w.candidacy.justSteppedDown() {
 		return errSteppedDown

@@ -18,9 +18,9 @@ func (t *Transport) accept() {
 		if err != nil {
 			return
 		}
-		in := &accepted{Conn: conn, stall: t.StallTimeout, activity: &t.activity, ended: make(chan struct{})}
-		in.check = func() error { return t.refuseNonMember(raft.ServerID(node)) }
 		from := raft.ServerID(node)
+		in := &accepted{Conn: conn, stall: t.StallTimeout, activity: &t.activity, ended: make(chan struct{})}
+		in.check = func() error { return t.refuseNonMember(from) }
 		t.inbound.add(from, 1)
 		t.wg.Go(func() {
 			t.serve(in, from)
