@@ -91,6 +91,19 @@ func TestAWriteDoesNotWaitForAVanishedAddress(t *testing.T) {
 	})
 }
 
+// A follower gets the notice of a commit while it syncs the entry, and can use it only afterwards.
+func TestALateNoticeDoesNotBringBackALeaderThatHasExited(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := raftstoretest.New(t, 3)
+		c.CheckEqual()
+		resume := hangDisk(t, c.Followers()[0])
+		c.Leader().MustPut("last", "v")
+		time.Sleep(10 * time.Millisecond)
+		time.AfterFunc(5500*time.Microsecond, resume) // between two attempts of the notifier
+		requireFastFailover(t, c)
+	})
+}
+
 // Among four survivors, two can each get a majority of pre-votes, and their logs differ.
 func TestFiveNodesNeedOneElectionAfterAnExit(t *testing.T) {
 	testkit.Long(t)

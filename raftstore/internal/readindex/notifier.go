@@ -95,6 +95,10 @@ func (n *Notifier) announce(ctx context.Context, c Commit) {
 		if n.raft.State() != raft.Follower || n.raft.CurrentTerm() != c.Term {
 			return // the message would be that of an earlier leader
 		}
+		_, leader := n.raft.LeaderWithID()
+		if string(leader) != c.Leader {
+			return // raft would follow a leader again that has exited
+		}
 		// Raft logs a warning about a previous entry that it does not have, so check first.
 		if n.logs.TermOf(c.Index) == c.EntryTerm && n.trans.Announce(c.Message()) {
 			return

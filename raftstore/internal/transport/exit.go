@@ -62,7 +62,7 @@ func (t *Transport) replaceIfExited(id raft.ServerID) {
 	candidates := slices.DeleteFunc(slices.Clone(voters), func(s raft.Server) bool { return s.ID == leader })
 	nextTurn := func() bool {
 		t.awaitTurn(closedAt, candidates)
-		return ctx.Err() == nil && t.lacksLeader(term)
+		return ctx.Err() == nil && !t.isClosed() && t.lacksLeader(term)
 	}
 	if !t.collectPreVotes(ctx, term, candidates, len(voters)/2, nextTurn) {
 		return

@@ -123,6 +123,9 @@ func (t *Transport) RequestVote(
 func (t *Transport) RequestPreVote(
 	id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse,
 ) error {
+	if !t.MayCampaign(false) { // also before Start, when the voters are not known
+		return errNotCandidate
+	}
 	t.awaitTurn(time.Now(), t.voters())
 	return t.requestPreVoteNow(id, target, args, resp)
 }
