@@ -73,9 +73,10 @@
 //
 // Goroutines that share a client also share requests, which makes them several times faster. A call
 // of Get, Put, Delete, Add or Txn.Commit is sent immediately unless two requests of its kind are in
-// flight. Otherwise it waits until one of them ends, for 50 ms at most, and is sent together with
-// the other waiting calls. Blocking reads, reads of the past, Acquire, Release, transactions with
-// OpGet or OpDeletePrefix, and values or transactions above 32 KiB always have their own request.
+// flight. Otherwise it waits until one of them ends, and is sent together with the other waiting
+// calls. That wait ends after 50 ms, or after up to 0.8 s at a slow node. Blocking reads, reads of
+// the past, Acquire, Release, transactions with OpGet or OpDeletePrefix, and values or transactions
+// above 32 KiB always have their own request.
 //
 // Each call keeps its own result, error and cancellation, and a read still sees every write that
 // was acknowledged before it. Three things differ:

@@ -154,7 +154,8 @@ func (r *Registration) beat(every time.Duration) (again *RegisterResult, err err
 	r.beating.Lock()
 	defer r.beating.Unlock()
 	registered := r.registered
-	lost, err := apicall.Hedge(max(every, time.Second), func() (bool, error) { return r.renew(registered) })
+	renew := func() (bool, error) { return r.renew(registered) }
+	lost, err := apicall.Hedge(r.client.caller, max(every, time.Second), renew)
 	if !lost {
 		return nil, err
 	}

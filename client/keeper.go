@@ -55,7 +55,7 @@ func (k *keeper) run(sent time.Time) {
 	wait := time.Until(sent.Add(k.ttl / 3))
 	for failures := 0; sleep.For(k.ctx, wait) == nil; {
 		sent = time.Now()
-		_, err := apicall.Hedge(k.ttl/3, func() (struct{}, error) { return struct{}{}, k.renew() })
+		_, err := apicall.Hedge(k.client.caller, k.ttl/3, func() (struct{}, error) { return struct{}{}, k.renew() })
 		switch {
 		case err == nil:
 			failures = 0

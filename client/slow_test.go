@@ -55,6 +55,20 @@ func TestALockOutlastsSlowRenewals(t *testing.T) {
 	}
 }
 
+func TestALockLeavesANodeWhereOnlyRenewalsHang(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		f := newFakeLock(t)
+		serve := func(w http.ResponseWriter, r *http.Request, _ int) { f.ServeHTTP(w, r) }
+		stuck := newDouble(t, delayRenewals("/renew", func(int32) time.Duration { return time.Hour }, serve))
+		other := newDouble(t, running(healthy, serve))
+		lock, err := to(t, stuck, other).Lock(t.Context(), "k", client.LockOptions{TTL: renewalTTL})
+		require.NoError(t, err)
+		time.Sleep(4 * renewalTTL)
+		assert.NoError(t, lock.Err())
+		assert.NoError(t, lock.Unlock(t.Context()))
+	})
+}
+
 func TestARegistrationOutlastsSlowHeartbeats(t *testing.T) {
 	for name, delay := range renewalDelays {
 		bubble.Run(t, name, func(t *testing.T) {
@@ -74,6 +88,19 @@ func TestARegistrationOutlastsSlowHeartbeats(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestHeartbeatsThatHangDoNotPileUp(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		hang := delayed(time.Hour, healthy)
+		node := newDouble(t, running(healthy, onPath("/services/web/heartbeat", hang, says(200, registered))))
+		service := client.Service{Name: "web", Address: "a", Port: 1, TTL: 3 * time.Second}
+		r, err := to(t, node).KeepAlive(t.Context(), service, client.KeepAliveOptions{})
+		require.NoError(t, err)
+		defer r.Close(t.Context())
+		time.Sleep(10 * time.Second)
+		assert.Equal(t, 4, node.count("/services/web/heartbeat"))
+	})
 }
 
 func TestOnlyAHedgedHeartbeatStaysAtANodeThatIsNotReady(t *testing.T) {

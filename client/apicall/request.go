@@ -44,7 +44,7 @@ type Request struct {
 	// Harmless marks a write that may be applied twice, such as a heartbeat.
 	Harmless bool
 	// Hedged marks a Harmless write that runs within Hedge. It stays at a node that is merely not
-	// ready, where it may still succeed; the second call goes to another node.
+	// ready, where it may still succeed; the next call goes to another node.
 	Hedged bool
 	// NoBackoff returns ErrOverloaded and ErrDiskFull at once, for a caller that has other work,
 	// or for a request that would do harm later.

@@ -25,7 +25,7 @@ import (
 )
 
 const (
-	// renewEvery leaves time for a second renewal before the lease expires, if one hangs.
+	// renewEvery leaves time to try two servers that hang before the lease expires.
 	renewEvery = catalog.HostTTL / 3
 	// retryEvery is the mean pause after a failure.
 	retryEvery = time.Second
@@ -374,11 +374,7 @@ func (s *syncer) renew(ctx context.Context, revive bool) error {
 	begin := time.Now()
 	s.renewal.Revive = revive
 	s.renewAt = begin // after a failure the renewal stays due
-	servers := s.servers.WithToken(s.tokens.Load().Agent).WithTimeout(catalog.HostTTL)
-	renewal := s.renewal
-	state, err := apicall.Hedge(renewEvery, func() (hostapi.HostState, error) {
-		return servers.RenewHost(ctx, s.store.node.Name, renewal)
-	})
+	state, err := s.sendRenewal(ctx, s.renewal)
 	if errors.Is(err, apicall.ErrHostConflict) && s.renewal.Version != 0 {
 		s.renewal.Version = 0 // the registry has lost the host, so it must register again
 		return s.renew(ctx, false)
@@ -430,4 +426,15 @@ func (s *syncer) renew(ctx context.Context, revive bool) error {
 		add(checkRef(id), fingerprint)
 	}
 	return nil
+}
+
+// sendRenewal waits for as long as a lease lasts, so that slow servers keep the host. No request
+// continues after it returns: a repeated one could revive a lease that has expired meanwhile.
+func (s *syncer) sendRenewal(ctx context.Context, renewal hostapi.HostRenewal) (hostapi.HostState, error) {
+	ctx, cancel := context.WithTimeout(ctx, catalog.HostTTL)
+	defer cancel()
+	servers := s.servers.WithToken(s.tokens.Load().Agent).WithTimeout(catalog.HostTTL)
+	return apicall.Hedge(servers.Caller, serverTimeout, func() (hostapi.HostState, error) {
+		return servers.RenewHost(ctx, s.store.node.Name, renewal)
+	})
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/client/apicall"
+	"github.com/neogan74/konsul/consul/catalog"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/testkit"
 )
@@ -105,6 +106,16 @@ func TestSlowRenewalsExpireNoHost(t *testing.T) {
 		time.Sleep(30 * time.Second)
 		assert.Equal(t, "a/web", f.passing("web"))
 		assert.True(t, f.hasSession(session))
+	})
+}
+
+func TestAnAgentNoticesSilentServersWithinOneLease(t *testing.T) {
+	run(t, options{servers: 3}, func(t *testing.T, f *fleet) {
+		h := f.startHost("a")
+		h.register("web")
+		h.cut.Store(true)
+		time.Sleep(4*time.Second + catalog.HostTTL) // the next renewal, and its timeout
+		assert.Equal(t, "0", h.metric("konsul_host_connected"))
 	})
 }
 
