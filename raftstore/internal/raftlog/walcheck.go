@@ -45,7 +45,7 @@ func checkTail(path string, last uint64) error {
 	var l raft.Log
 	codec := wal.BinaryCodec{}
 	for at := end + walFrameLen; at+2*walFrameLen <= len(b); at += walFrameLen {
-		if b[at-walFrameLen] != walEndOfBatch || b[at] != walEntryFrame {
+		if !isEndOfBatch(b[at-walFrameLen:at]) || b[at] != walEntryFrame {
 			continue
 		}
 		payload := framePayload(b, at)
@@ -58,6 +58,14 @@ func checkTail(path string, last uint64) error {
 		}
 	}
 	return nil
+}
+
+// isEndOfBatch reports whether 8 bytes are the frame that ends a batch. The type alone does not
+// show that: within a batch, these bytes are the end of the previous entry, which has a time and
+// zeros for padding.
+func isEndOfBatch(frame []byte) bool {
+	kind, checksum := binary.LittleEndian.Uint32(frame), binary.LittleEndian.Uint32(frame[4:])
+	return kind == walEndOfBatch && checksum != 0
 }
 
 // DropTornTail removes everything from the first unreadable batch of the last segment on. Call it

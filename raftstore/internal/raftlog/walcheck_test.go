@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"os"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
@@ -43,5 +44,34 @@ func TestALogContinuesBeforeItsTornEntry(t *testing.T) {
 		require.NoError(t, DropTornTail(o.DataDir, torn-1, o.Logger))
 		appendAfter(torn-1, 1)
 		appendAfter(torn, 0) // the old entries after it do not return
+	}
+}
+
+// An entry ends with the time of its append, whose bytes can resemble the end of a batch.
+func TestATornBatchIsNotTakenForDamage(t *testing.T) {
+	appendedAt := time.Unix(0x03030303, 0x03030303).In(time.FixedZone("", 0))
+	for size := range walFrameLen { // each position of the time in the last frame
+		o := testOptions(t)
+		s, err := Open(o)
+		require.NoError(t, err)
+		entry := func(index uint64) *raft.Log {
+			return &raft.Log{Index: index, Term: 1, Data: make([]byte, size+1), AppendedAt: appendedAt}
+		}
+		require.NoError(t, s.StoreLog(entry(1)))
+		require.NoError(t, s.StoreLogs([]*raft.Log{entry(2), entry(3)}))
+		require.NoError(t, s.Close())
+		path, err := lastSegment(o.DataDir + "/raft")
+		require.NoError(t, err)
+		segment, err := os.ReadFile(path)
+		require.NoError(t, err)
+		end, _ := readableEnd(segment)
+		require.NoError(t, zero(path, end-walFrameLen, walFrameLen))
+
+		s, err = Open(o)
+		require.NoError(t, err)
+		last, err := s.LastIndex()
+		require.NoError(t, err)
+		require.EqualValues(t, 1, last)
+		require.NoError(t, s.Close())
 	}
 }
