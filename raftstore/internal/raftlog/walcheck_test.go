@@ -75,3 +75,21 @@ func TestATornBatchIsNotTakenForDamage(t *testing.T) {
 		require.NoError(t, s.Close())
 	}
 }
+
+func TestAnUnreadableBatchBeforeAnotherIsDamage(t *testing.T) {
+	o := testOptions(t)
+	s, err := Open(o)
+	require.NoError(t, err)
+	for i, data := range []string{"first", "second", "third"} {
+		require.NoError(t, s.StoreLog(&raft.Log{Index: uint64(i + 1), Term: 1, Data: []byte(data)}))
+	}
+	require.NoError(t, s.Close())
+	path, err := lastSegment(o.DataDir + "/raft")
+	require.NoError(t, err)
+	segment, err := os.ReadFile(path)
+	require.NoError(t, err)
+	require.NoError(t, zero(path, bytes.Index(segment, []byte("second"))-2*walFrameLen, 2*walFrameLen))
+
+	_, err = Open(o)
+	require.ErrorContains(t, err, "but entry 3 follows")
+}
