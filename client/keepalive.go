@@ -154,7 +154,7 @@ func (r *Registration) beat(every time.Duration) (again *RegisterResult, err err
 	r.beating.Lock()
 	defer r.beating.Unlock()
 	registered := r.registered
-	renew := func() (bool, error) { return r.renew(registered) }
+	renew := func(via *apicall.Caller) (bool, error) { return r.renew(via, registered) }
 	lost, err := apicall.Hedge(r.client.caller, max(every, time.Second), renew)
 	if !lost {
 		return nil, err
@@ -176,9 +176,9 @@ func (r *Registration) beat(every time.Duration) (again *RegisterResult, err err
 // renew sends a heartbeat, and reports whether the cluster has lost the registration. The heartbeat
 // can succeed nevertheless: a restore, or an import into a new cluster, may bring back an instance
 // with the same id and the address of an earlier process.
-func (r *Registration) renew(registered Meta) (lost bool, err error) {
+func (r *Registration) renew(via *apicall.Caller, registered Meta) (lost bool, err error) {
 	var meta Meta
-	renewed, err := r.client.heartbeat(r.ctx, r.Name, r.ID, &meta, true)
+	renewed, err := r.client.with(via).heartbeat(r.ctx, r.Name, r.ID, &meta, true)
 	if err != nil {
 		return errors.Is(err, ErrServiceExpired) || errors.Is(err, ErrServiceNotFound), err
 	}

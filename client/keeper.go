@@ -55,7 +55,7 @@ func (k *keeper) run(sent time.Time) {
 	wait := time.Until(sent.Add(k.ttl / 3))
 	for failures := 0; sleep.For(k.ctx, wait) == nil; {
 		sent = time.Now()
-		_, err := apicall.Hedge(k.client.caller, k.ttl/3, func() (struct{}, error) { return struct{}{}, k.renew() })
+		_, err := apicall.Hedge(k.client.caller, k.ttl/3, k.renew)
 		switch {
 		case err == nil:
 			failures = 0
@@ -70,11 +70,12 @@ func (k *keeper) run(sent time.Time) {
 	}
 }
 
-// renew sends one renewal, and extends the session's validity if it succeeds, however late.
-func (k *keeper) renew() error {
+// renew sends one renewal, and extends the session's validity if it succeeds, however late. Its
+// results have the form that Hedge needs.
+func (k *keeper) renew(via *apicall.Caller) (none struct{}, err error) {
 	until := time.Now().Add(k.ttl)
-	if err := k.client.renewSession(k.ctx, k.id, true); err != nil {
-		return err
+	if err := k.client.with(via).renewSession(k.ctx, k.id, true); err != nil {
+		return none, err
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -82,7 +83,7 @@ func (k *keeper) renew() error {
 		k.until = until
 		k.timer.Reset(time.Until(until))
 	}
-	return nil
+	return none, nil
 }
 
 // expire is called by the timer. The session may have been renewed meanwhile.

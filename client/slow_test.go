@@ -69,6 +69,20 @@ func TestALockLeavesANodeWhereOnlyRenewalsHang(t *testing.T) {
 	})
 }
 
+func TestSlowRenewalsMoveNoCallsToANodeThatHangs(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		f := newFakeLock(t)
+		serve := func(w http.ResponseWriter, r *http.Request, _ int) { f.ServeHTTP(w, r) }
+		slow := newDouble(t, delayRenewals("/renew", func(int32) time.Duration { return 7 * time.Second }, serve))
+		paused := newDouble(t, delayed(time.Hour, healthy))
+		lock, err := to(t, slow, paused).Lock(t.Context(), "k", client.LockOptions{TTL: renewalTTL})
+		require.NoError(t, err)
+		time.Sleep(4 * renewalTTL)
+		assert.NoError(t, lock.Err())
+		assert.NoError(t, lock.Unlock(t.Context()))
+	})
+}
+
 func TestARegistrationOutlastsSlowHeartbeats(t *testing.T) {
 	for name, delay := range renewalDelays {
 		bubble.Run(t, name, func(t *testing.T) {

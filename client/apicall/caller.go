@@ -175,6 +175,14 @@ func (c *Caller) WithTimeout(d time.Duration) *Caller {
 	return &other
 }
 
+// startingAt returns a Caller whose calls begin at e, and which changes nodes independently of c.
+func (c *Caller) startingAt(e *endpoint) *Caller {
+	other := *c
+	other.current = new(atomic.Pointer[endpoint])
+	other.current.Store(e)
+	return &other
+}
+
 // Node returns a Caller of one address only, with the same settings, token and connections. If c
 // uses HTTPS for any of its addresses, an address without a scheme means HTTPS.
 func (c *Caller) Node(address string) (*Caller, error) {

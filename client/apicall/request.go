@@ -258,13 +258,11 @@ func (c *Caller) attempt(ctx context.Context, address *endpoint, req *Request) (
 func (c *Caller) DoBriefly(
 	ctx context.Context, req *Request, timeout time.Duration, maxResponse int64,
 ) (*Response, error) {
-	brief := *c
+	first := c.first(ctx)
+	brief := c.startingAt(first)
 	brief.timeout = timeout
 	brief.failFast = true
 	brief.maxResponse = maxResponse
-	first := c.first(ctx)
-	brief.current = new(atomic.Pointer[endpoint])
-	brief.current.Store(first)
 	resp, err := brief.Do(ctx, req)
 	if err != nil {
 		return nil, err

@@ -434,7 +434,8 @@ func (s *syncer) sendRenewal(ctx context.Context, renewal hostapi.HostRenewal) (
 	ctx, cancel := context.WithTimeout(ctx, catalog.HostTTL)
 	defer cancel()
 	servers := s.servers.WithToken(s.tokens.Load().Agent).WithTimeout(catalog.HostTTL)
-	return apicall.Hedge(servers.Caller, serverTimeout, func() (hostapi.HostState, error) {
-		return servers.RenewHost(ctx, s.store.node.Name, renewal)
+	return apicall.Hedge(servers.Caller, serverTimeout, func(via *apicall.Caller) (hostapi.HostState, error) {
+		client := hostapi.Client{Caller: via}
+		return client.RenewHost(ctx, s.store.node.Name, renewal)
 	})
 }
