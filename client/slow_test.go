@@ -40,46 +40,47 @@ func delayRenewals(suffix string, delay func(n int32) time.Duration, respond res
 	})
 }
 
+// serveLock returns the responses of a cluster with one lock, which its nodes share.
+func serveLock(t *testing.T) respondFunc {
+	t.Helper()
+	f := newFakeLock(t)
+	return func(w http.ResponseWriter, r *http.Request, _ int) { f.ServeHTTP(w, r) }
+}
+
+// assertKeepsLock acquires a lock, and checks that the client still holds it after four TTLs.
+func assertKeepsLock(t *testing.T, c *client.Client) {
+	t.Helper()
+	lock, err := c.Lock(t.Context(), "k", client.LockOptions{TTL: renewalTTL})
+	require.NoError(t, err)
+	time.Sleep(4 * renewalTTL)
+	assert.NoError(t, lock.Err())
+	assert.NoError(t, lock.Unlock(t.Context()))
+}
+
 func TestALockOutlastsSlowRenewals(t *testing.T) {
 	for name, delay := range renewalDelays {
 		bubble.Run(t, name, func(t *testing.T) {
-			f := newFakeLock(t)
-			serve := func(w http.ResponseWriter, r *http.Request, _ int) { f.ServeHTTP(w, r) }
-			node := newDouble(t, delayRenewals("/renew", delay, serve))
-			lock, err := to(t, node).Lock(t.Context(), "k", client.LockOptions{TTL: renewalTTL})
-			require.NoError(t, err)
-			time.Sleep(4 * renewalTTL)
-			assert.NoError(t, lock.Err())
-			assert.NoError(t, lock.Unlock(t.Context()))
+			node := newDouble(t, delayRenewals("/renew", delay, serveLock(t)))
+			assertKeepsLock(t, to(t, node))
 		})
 	}
 }
 
 func TestALockLeavesANodeWhereOnlyRenewalsHang(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		f := newFakeLock(t)
-		serve := func(w http.ResponseWriter, r *http.Request, _ int) { f.ServeHTTP(w, r) }
+		serve := serveLock(t)
 		stuck := newDouble(t, delayRenewals("/renew", func(int32) time.Duration { return time.Hour }, serve))
 		other := newDouble(t, running(healthy, serve))
-		lock, err := to(t, stuck, other).Lock(t.Context(), "k", client.LockOptions{TTL: renewalTTL})
-		require.NoError(t, err)
-		time.Sleep(4 * renewalTTL)
-		assert.NoError(t, lock.Err())
-		assert.NoError(t, lock.Unlock(t.Context()))
+		assertKeepsLock(t, to(t, stuck, other))
 	})
 }
 
 func TestSlowRenewalsMoveNoCallsToANodeThatHangs(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		f := newFakeLock(t)
-		serve := func(w http.ResponseWriter, r *http.Request, _ int) { f.ServeHTTP(w, r) }
+		serve := serveLock(t)
 		slow := newDouble(t, delayRenewals("/renew", func(int32) time.Duration { return 7 * time.Second }, serve))
 		paused := newDouble(t, delayed(time.Hour, healthy))
-		lock, err := to(t, slow, paused).Lock(t.Context(), "k", client.LockOptions{TTL: renewalTTL})
-		require.NoError(t, err)
-		time.Sleep(4 * renewalTTL)
-		assert.NoError(t, lock.Err())
-		assert.NoError(t, lock.Unlock(t.Context()))
+		assertKeepsLock(t, to(t, slow, paused))
 	})
 }
 
