@@ -272,29 +272,17 @@ func (s *segment) encodeIndex() (out []byte) {
 		out = append(out, b.buf...)
 	}
 
-	var entries, keyBlocks []byte
-	count := 0
-	noise := true
-	b.keys.Scan(func(key string, newest int32) bool {
-		e := b.entry(key, newest)
-		if len(entries) == 0 {
-			keyBlocks = appendBytes(keyBlocks, e.key)
-			keyBlocks = binary.AppendUvarint(keyBlocks, uint64(offset()))
-		}
-		entries = appendBytes(entries, e.key)
-		entries = appendBytes(entries, e.blocks)
-		entries = appendBool(entries, e.created)
-		entries = appendBool(entries, e.noise)
-		noise = noise && e.noise
-		count++
-		if count == b.keys.Len() || (count%minBlockKeys == 0 && len(entries) >= keyBlockBytes) {
-			addBlock(entries, offset())
-			keyBlocks = appendBool(keyBlocks, noise)
-			entries = entries[:0]
-			noise = true
-		}
-		return true
-	})
+	var keyBlocks []byte
+	addKeys := func(first, entries []byte, kind keyBlockKind) {
+		keyBlocks = appendBytes(keyBlocks, first)
+		keyBlocks = binary.AppendUvarint(keyBlocks, uint64(offset()))
+		keyBlocks = append(keyBlocks, byte(kind))
+		addBlock(entries, offset())
+	}
+	quiet := b.encodeKeys(false, addKeys)
+	if quiet < b.keys.Len()/2 {
+		b.encodeKeys(true, addKeys)
+	}
 
 	var changeBlocks []byte
 	for _, block := range b.blocks {
@@ -310,6 +298,49 @@ func (s *segment) encodeIndex() (out []byte) {
 	trailer = binary.BigEndian.AppendUint64(trailer, uint64(offset()))
 	addBlock(appendSummary(nil, s.summary), summaryBlock)
 	return append(out, trailer...)
+}
+
+// encodeKeys passes the key blocks of all keys, or only of those with a quiet change, to add. It
+// returns the number of keys with a quiet change.
+func (b *builder) encodeKeys(onlyQuiet bool, add func(first, entries []byte, kind keyBlockKind)) (quiet int) {
+	var first, entries []byte
+	count, quietBefore := 0, 0
+	endBlock := func() {
+		switch {
+		case onlyQuiet:
+			add(first, entries, quietCopies)
+		case quiet == quietBefore:
+			add(first, entries, onlyNoise)
+		default:
+			add(first, entries, someQuiet)
+		}
+		entries = entries[:0]
+		quietBefore = quiet
+	}
+	b.keys.Scan(func(key string, newest int32) bool {
+		if !b.uses[newest].noise {
+			quiet++
+		} else if onlyQuiet {
+			return true
+		}
+		e := b.entry(key, newest)
+		if len(entries) == 0 {
+			first = e.key
+		}
+		entries = appendBytes(entries, e.key)
+		entries = appendBytes(entries, e.blocks)
+		entries = appendBool(entries, e.created)
+		entries = appendBool(entries, e.noise)
+		count++
+		if count%minBlockKeys == 0 && len(entries) >= keyBlockBytes {
+			endBlock()
+		}
+		return true
+	})
+	if len(entries) > 0 {
+		endBlock()
+	}
+	return quiet
 }
 
 // sync makes the segment durable: it syncs the file, and then records the extent in its name.

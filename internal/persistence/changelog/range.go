@@ -194,10 +194,11 @@ func inOrder[T any](list []T, backward bool) iter.Seq2[int, *T] {
 }
 
 // A search of the keys saves reading blocks. That does not pay if the part has only fewBlocks, or
-// if more than manyKeys match.
+// if more than manyKeys match, or more than keysPerBlock for each block that it could save.
 const (
-	fewBlocks = 2
-	manyKeys  = 8192
+	fewBlocks    = 2
+	keysPerBlock = 8
+	manyKeys     = 8192
 )
 
 // blocks returns the change blocks of the part. Unless wanted is nil, it marks those that have a
@@ -228,7 +229,7 @@ func (p *part) blocks(f Filter) (blocks []changeBlock, wanted []bool, err error)
 	keys.filter.SkipNoise = f.SkipNoise
 	wanted = make([]bool, len(blocks))
 	for count := 0; !keys.done; count++ {
-		if count == manyKeys {
+		if count == min(manyKeys, keysPerBlock*toRead) {
 			return blocks, nil, nil
 		}
 		for rest := keys.entry.blocks; len(rest) >= 4; rest = rest[4:] {

@@ -314,3 +314,43 @@ func TestAListSkipsTheBlocksOfNoise(t *testing.T) {
 	require.Nil(t, list.Key())
 	require.Len(t, n.cache.young, 2, "the directory and one key block")
 }
+
+// The quiet keys are spread over all key blocks, as among sessions with random names.
+func TestReadsOfQuietChangesDoNotGrowWithTheNoise(t *testing.T) {
+	const quiet = 500
+	blocksRead := func(noiseForEach int) int {
+		m := &model{last: 2}
+		for i := range quiet {
+			change := Change{Position: Position{Index: 1}, Key: keyOf(i * (noiseForEach + 1))}
+			change.Kind = Fresh
+			m.changes = append(m.changes, change)
+		}
+		for i := range quiet * (noiseForEach + 1) {
+			if i%(noiseForEach+1) > 0 {
+				m.changes = append(m.changes, Change{Position: Position{Index: 2}, Key: keyOf(i)})
+			}
+		}
+		n := newNode(t, m, maxSegmentBytes, Options{})
+		n.apply(0, 2)
+		require.NoError(t, n.Close())
+		all := n.Range(After(0), After(2))
+		count := func(f Filter) (keys int) {
+			list, err := all.Keys(f)
+			for ; err == nil && list.Key() != nil; err = list.Next() {
+				keys++
+			}
+			require.NoError(t, err)
+			return keys
+		}
+		require.Equal(t, quiet, count(Filter{SkipNoise: true}))
+		// A sample of the noise, as the log for people reads it.
+		for _, err := range all.Backward(t.Context(), Filter{}) {
+			require.NoError(t, err)
+			break
+		}
+		read := len(n.cache.young)
+		require.Equal(t, len(m.changes), count(Filter{}), "the copies of the quiet keys must not show")
+		return read
+	}
+	require.LessOrEqual(t, blocksRead(100), blocksRead(10)+5)
+}

@@ -105,10 +105,34 @@ func (d *decoder) changeBlock() changeBlock {
 type keyBlock struct {
 	first  []byte
 	offset int64
-	noise  bool // all changes of its keys are noise
+	kind   keyBlockKind
 }
 
-func (d *decoder) keyBlock() keyBlock { return keyBlock{d.bytes(), int64(d.number()), d.bool()} }
+// keyBlockKind says which keys a key block has.
+//
+// The first blocks list all keys of the segment. If most keys have only noise, further blocks list
+// the others again. For example, 1,000 settings among a million sessions with random names may be
+// in 1,000 of the first blocks, but fill only a dozen of the further ones.
+type keyBlockKind byte
+
+const (
+	someQuiet   keyBlockKind = iota // a key of the block has a quiet change
+	onlyNoise                       // none has
+	quietCopies                     // one of the further blocks
+)
+
+func (d *decoder) keyBlock() keyBlock {
+	return keyBlock{d.bytes(), int64(d.number()), keyBlockKind(d.number())}
+}
+
+// shortestList returns the blocks of a key directory that a read with this filter searches.
+func shortestList(directory []keyBlock, f Filter) []keyBlock {
+	copies := sort.Search(len(directory), func(i int) bool { return directory[i].kind == quietCopies })
+	if f.SkipNoise && copies < len(directory) {
+		return directory[copies:]
+	}
+	return directory[:copies]
+}
 
 // keyEntry is an item of a key block.
 type keyEntry struct {
@@ -167,12 +191,13 @@ func (s *segment) keysFrom(f Filter) ([]keyEntry, error) {
 	if err != nil {
 		return nil, err
 	}
+	blocks = shortestList(blocks, f)
 	above := sort.Search(len(blocks), func(i int) bool { return bytes.Compare(blocks[i].first, f.From) > 0 })
 	for _, b := range blocks[max(above-1, 0):] {
 		if f.endsBefore(b.first) {
 			break
 		}
-		if f.SkipNoise && b.noise {
+		if f.SkipNoise && b.kind == onlyNoise {
 			continue
 		}
 		entries, err := readList(s, b.offset, (*decoder).keyEntry)
