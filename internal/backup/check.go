@@ -146,14 +146,19 @@ func (r *runner) read(ctx context.Context, i Info) error {
 		return err
 	}
 	defer f.Close()
-	var content io.Reader = f
+	var received int64
+	var content io.Reader = &countingReader{r: f, n: &received}
 	if r.Keys != nil {
 		content, err = requireSealed(content)
 		if err != nil {
 			return err
 		}
 	}
-	return verifyContent(ctx, content, r.Keys, i)
+	err = verifyContent(ctx, content, r.Keys, i)
+	if err != nil && !unusable(err) && received > costlyBytes {
+		return costlyError{err}
+	}
+	return err
 }
 
 // forgetRemoved limits the results of verify to the files of a listing.

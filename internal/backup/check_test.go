@@ -2,10 +2,15 @@ package backup
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
+	"fmt"
+	"io"
 	"os"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"testing/iotest"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -13,6 +18,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/neogan74/konsul/internal/clock/sleep"
+	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
@@ -111,6 +117,59 @@ func TestAFailedReadOrALostHistoryIsNoDamage(t *testing.T) {
 		s.write(2)
 		s.has("100 100-110 120 120-130")
 		require.Zero(t, schedule.Status().BrokenChains)
+	})
+}
+
+// endsEarly is a Store whose files break off after the bytes of an intact beginning.
+type endsEarly struct {
+	Store
+	opens *atomic.Int64
+}
+
+func (s endsEarly) Open(ctx context.Context, name string) (io.ReadCloser, error) {
+	s.opens.Add(1)
+	f, err := s.Store.Open(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	return struct {
+		io.Reader
+		io.Closer
+	}{io.MultiReader(io.LimitReader(f, costlyBytes+1), iotest.ErrReader(errDown)), f}, nil
+}
+
+// largeBackups is a Node whose backups have more than costlyBytes.
+type largeBackups struct{ *model }
+
+func (n largeBackups) Backup(ctx context.Context, w io.Writer, o Options) (snapshot.Header, snapshot.Footer, error) {
+	h, _, err := n.model.Backup(ctx, io.Discard, o)
+	if err != nil {
+		return h, snapshot.Footer{}, err
+	}
+	file, err := snapshot.NewWriter(w, h)
+	value := make([]byte, 256<<10)
+	for i := 0; err == nil && i <= costlyBytes/len(value)+8; i++ {
+		rand.Read(value)
+		err = file.Write(snapshot.Record{Key: fmt.Appendf(nil, "kv:%06d", i), Value: value, Version: 1})
+	}
+	if err != nil {
+		return h, snapshot.Footer{}, err
+	}
+	footer, err := file.Close()
+	return h, footer, err
+}
+
+func TestACheckThatFailsLateBacksOff(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s := newSite(t)
+		var opens atomic.Int64
+		schedule, _ := s.lead(time.Hour, func(schedule *Schedule) {
+			schedule.Store = endsEarly{s, &opens}
+			schedule.Node = largeBackups{s.model}
+		})
+		pass(2 * time.Minute)
+		require.ErrorContains(t, schedule.Status().Err, errDown.Error())
+		require.EqualValues(t, 7, opens.Load()) // at 0, 1, 3, 7, 15, 31 and 63 s
 	})
 }
 

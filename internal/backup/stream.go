@@ -20,8 +20,8 @@ const (
 
 var errStalled = fmt.Errorf("the backup made no progress for %v", streamTimeout)
 
-// costlyError is the failure of a backup after more than costlyBytes. The usual cause is a full
-// disk, which each try fills again.
+// costlyError is the failure of a backup or of its check after more than costlyBytes. The usual
+// cause is a full disk, which each try fills again, or a link that ends long transfers.
 type costlyError struct{ error }
 
 // saveNewest stores a backup of the node's newest state. Only SaveLast sets o.Stale.

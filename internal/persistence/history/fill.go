@@ -17,6 +17,8 @@ const (
 	// maxBrokenCopies is how often the copy of a segment may break off before its pages stop
 	// counting as progress. Otherwise a node that cannot store it would be fetching forever.
 	maxBrokenCopies = 3
+	// Each further one doubles the pause before the next attempt, up to maxDoublings times: 160 s.
+	maxDoublings = 5
 )
 
 // copyState says how the copy from other members proceeds.
@@ -36,6 +38,11 @@ type attempts struct {
 	failed bool
 	// broken counts the copies that broke off since the last complete segment.
 	broken int
+}
+
+// pause returns the time after which Fill asks for the same gap again.
+func (a *attempts) pause() time.Duration {
+	return askAgainAfter << min(max(a.broken-maxBrokenCopies, 0), maxDoublings)
 }
 
 // ExpectCopy sets Report.Fetching and CopyUnfinished if the history has a gap, so that it does not
@@ -115,7 +122,7 @@ func (h *History) fillLog(l *namedLog, number byte, members []changelog.Fetch) (
 	if !found {
 		return true
 	}
-	if end == l.asked.end && time.Since(l.asked.at) < askAgainAfter {
+	if end == l.asked.end && time.Since(l.asked.at) < l.asked.pause() {
 		return !l.asked.failed
 	}
 	l.asked.failed = false

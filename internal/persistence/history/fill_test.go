@@ -50,3 +50,34 @@ func TestANodeIsFetchingOnlyWhileTheCopyAdvances(t *testing.T) {
 		}
 	})
 }
+
+func TestACopyThatKeepsBreakingOffIsRepeatedRarely(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		peer := openTest(t, Options{})
+		put(t, peer, 3, "kv:a", string(make([]byte, 300<<10)), "kv:b", "on the second page")
+		var first []byte
+		pages, broken := 0, true
+		member := func(request []byte) ([]byte, error) {
+			if first == nil {
+				first = request
+			}
+			if broken && !bytes.Equal(request, first) {
+				return nil, io.EOF
+			}
+			pages++
+			return peer.Serve(t.Context(), request)
+		}
+		e := openTest(t, Options{Root: t.TempDir()})
+		e.Replaced(0, 3)
+		fillFor := func(d time.Duration) {
+			for begin := time.Now(); time.Since(begin) < d; time.Sleep(time.Second) {
+				e.Fill([]changelog.Fetch{member})
+			}
+		}
+		fillFor(time.Hour)
+		require.Less(t, pages, 35)
+		broken = false
+		fillFor(3 * time.Minute)
+		require.False(t, e.CopyUnfinished())
+	})
+}
