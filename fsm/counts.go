@@ -9,9 +9,22 @@ import (
 // The engine counts keys and services by adding up the net effect of the committed entries. That is
 // exact only if every entry is added once, in order. At a start it is not: the log is replayed from
 // a checkpoint or snapshot onto an engine that has later entries already. So a start takes the
-// counts from the snapshot's header (SetCounts), which takes the same time for any number of
-// keys. The state machine counts by a scan only if the header's counts were not set, or if the
-// replay starts before the snapshot's index.
+// counts from that checkpoint or snapshot (SetCounts), which takes the same time for any number of
+// keys, and the replay adds to them.
+
+// beginCounting sets f.applied to the index of the counts. It reads all keys only if the start has
+// set none, or has set those of a state that a restore has replaced since.
+func (f *FSM) beginCounting() {
+	index, found := f.db.Store().CountedAt()
+	if found && index >= f.restoreIndex.Load() {
+		f.applied = index
+		return
+	}
+	f.applied = f.db.Published()
+	if f.applied > 0 {
+		f.recount(f.applied)
+	}
+}
 
 // recount sets the counts to those of an index. The state does not depend on
 // them, so a failure is only logged.
@@ -21,7 +34,7 @@ func (f *FSM) recount(index uint64) {
 		f.log.Warn("counting keys", "index", index, "error", err)
 		return
 	}
-	f.db.Store().SetCounts(counts)
+	f.db.Store().SetCounts(index, counts)
 }
 
 func (f *FSM) countAt(index uint64) (store.Counts, error) {

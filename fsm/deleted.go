@@ -14,8 +14,10 @@ import (
 
 // CountDeleted fills in how many keys each deletion by prefix of a transaction has removed, if
 // the result does not say it. It reads the keys as they were before the entry, in one pass.
-// Errors: of ctx, *mvcc.CompactedError if the history does not reach back to that index,
-// and those of the engine.
+//
+// After an error the results stay Uncounted, and have the keys that it has found so far. Errors: of
+// ctx, *mvcc.CompactedError if the history does not reach back to that index, and those of the
+// engine.
 func (f *FSM) CountDeleted(ctx context.Context, txn *command.Txn, res *command.Result) error {
 	if !slices.ContainsFunc(res.Results, (*command.OpResult).GetUncounted) {
 		return nil
@@ -38,7 +40,13 @@ func (f *FSM) CountDeleted(ctx context.Context, txn *command.Txn, res *command.R
 	defer view.Close()
 	d := deletions{results: res.Results, named: map[string]int{}}
 	d.countOwnWrites(ops)
-	return d.countBefore(ctx, view)
+	if err := d.countBefore(ctx, view); err != nil {
+		return err
+	}
+	for _, result := range res.Results {
+		result.Uncounted = false
+	}
+	return nil
 }
 
 // deletions determines which operation of a transaction has deleted which keys.
@@ -68,7 +76,7 @@ func (d *deletions) countOwnWrites(ops []*command.Op) {
 			}
 			alive[string(op.Key)] = op.Kind != command.Op_DELETE
 		case command.Op_DELETE_PREFIX:
-			d.results[i].Deleted, d.results[i].Uncounted = 0, false
+			d.results[i].Deleted = 0
 			d.prefixes = append(d.prefixes, deletedPrefix{prefix: op.Key, first: i})
 			for key, exists := range alive {
 				if exists && bytes.HasPrefix([]byte(key), op.Key) {

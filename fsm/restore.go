@@ -60,7 +60,7 @@ func (f *FSM) replace(rc io.ReadCloser) (snapshot.Header, error) {
 	if err != nil {
 		return header, err
 	}
-	f.db.Store().SetCounts(store.Counts{Keys: header.Keys, Services: header.Services})
+	f.db.Store().SetCounts(header.Index, store.Counts{Keys: header.Keys, Services: header.Services})
 	f.applied = header.Index
 	at := header.Index
 	if index, ok := snapshotIndex(rc); ok && index > at {

@@ -34,7 +34,7 @@ func (f *FSM) Snapshot() (raft.FSMSnapshot, error) {
 	}
 	// After a crash the engine may be ahead of the point from which the log is replayed, and the
 	// counts belong to the replay. A restore refuses a backup whose header has wrong counts.
-	if f.applied <= f.startIndex {
+	if f.applied < f.startIndex {
 		view.Recount()
 	}
 	counts := f.db.Counts()

@@ -277,14 +277,17 @@ func TestCallersOfAnEmbeddedStoreWait(t *testing.T) {
 	wg.Wait()
 }
 
-// damagedEngine returns the directory of a closed engine with the keys 0 to 9. The value of key 5
-// is overwritten in the file that matches pattern.
-func damagedEngine(t *testing.T, pattern string) string {
+// damagedEngine returns the directory of a closed engine with the keys 0 to 9, and others. The
+// value of key 5 is overwritten in the file that matches pattern.
+func damagedEngine(t *testing.T, pattern string, others ...string) string {
 	t.Helper()
 	dir := t.TempDir()
 	e := openBadger(t, dir, false)
 	for i := range 10 {
 		mustSet(t, e, fmt.Sprint(i), numberedValue(i))
+	}
+	for _, key := range others {
+		mustSet(t, e, key, numberedValue(0))
 	}
 	require.NoError(t, e.Close())
 	paths, err := filepath.Glob(filepath.Join(dir, pattern))
@@ -298,14 +301,15 @@ func damagedEngine(t *testing.T, pattern string) string {
 	return dir
 }
 
-// numberedValue fills a block of a table.
+// numberedValue fills a third of a block of a table.
 func numberedValue(i int) string { return strings.Repeat(fmt.Sprint(i), 3000) }
 
 // A node would end its process.
 func TestADamagedTableIsAnErrorUntilTheEngineIsOpenedAgain(t *testing.T) {
 	for _, finder := range []string{"read", "write"} {
 		bubble.Run(t, finder, func(t *testing.T) { // its clock keeps the scrubber from being first
-			dir := damagedEngine(t, "engine/*/*.sst")
+			// A start reads the first and the last block of the table, so other keys fill them.
+			dir := damagedEngine(t, "engine/*/*.sst", strings.Fields("+a +b +c +d +e +f a b c d e f")...)
 			e := openBadger(t, dir, false)
 			if finder == "write" {
 				require.ErrorIs(t, e.Set("5", []byte(numberedValue(5))), persistence.ErrOutcomeUnknown)

@@ -11,3 +11,5 @@ import (
 func makePrivate(*os.File, []byte, int) error { return errors.ErrUnsupported }
 
 func releasePages([]byte) {}
+
+func requestPages([]byte, int, int) {}

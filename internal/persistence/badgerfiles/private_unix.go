@@ -34,3 +34,10 @@ func releasePages(data []byte) {
 	whole := len(data) - len(data)%os.Getpagesize()
 	_ = unix.Madvise(data[:whole], unix.MADV_DONTNEED) // after an error they only stay mapped
 }
+
+// requestPages starts to read the bytes from one offset of a memory map up to another into the page
+// cache, unless they are there.
+func requestPages(data []byte, from, to int) {
+	from -= from % os.Getpagesize()
+	_ = unix.Madvise(data[from:to], unix.MADV_WILLNEED) // after an error the first access reads them
+}

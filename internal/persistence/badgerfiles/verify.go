@@ -39,7 +39,7 @@ func VerifyTables(ctx context.Context, dir string, key []byte, live bool, prefix
 }
 
 // VerifyIndexes is like VerifyTables for a closed engine, but it verifies only the parts that
-// Badger reads when it opens the tables, about 2 % of the data.
+// Badger reads when it opens the tables, about 1 % of the data.
 func VerifyIndexes(dir string, key []byte) error {
 	tables, err := manifestTables(dir)
 	if err != nil {

@@ -23,7 +23,7 @@ func overwrittenDB(t *testing.T, o Options, keys, rounds, size int) (*DB, uint64
 	t.Helper()
 	o.Badger = small
 	db := openTest(t, o)
-	db.store.SetCounts(store.Counts{})
+	db.store.SetCounts(0, store.Counts{})
 	index := uint64(0)
 	for r := range rounds {
 		for k := 0; k < keys; k += 50 {

@@ -162,7 +162,7 @@ func judge(t *testing.T, dir string, durable uint64) {
 	m.check(got)
 	m.applied = got
 	m.checkPast()
-	m.db.store.SetCounts(m.model.counts(got))
+	m.db.store.SetCounts(got, m.model.counts(got))
 	m.counted = true
 	m.applyTo(end)
 	m.check(end)

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"time"
 
 	"github.com/neogan74/konsul/internal/failpoint"
 	"github.com/neogan74/konsul/internal/persistence/keys"
@@ -94,6 +95,9 @@ func (v *View) VerifyTables(ctx context.Context, prefix []byte) error {
 
 // Unverified is [store.Store.Unverified]. A Digest that can wait should wait until it is 0.
 func (db *DB) Unverified() int64 { return db.store.Unverified() }
+
+// ScanTime is [store.Store.ScanTime].
+func (db *DB) ScanTime() time.Duration { return db.store.ScanTime() }
 
 // Digest is SHA-256 over the state at index: for each record, in key order,
 //

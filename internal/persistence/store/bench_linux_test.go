@@ -92,7 +92,7 @@ func indexBytes(b *testing.B, d *Dir) float64 {
 	return heap() - before
 }
 
-func dropPageCache(b *testing.B, dir string) {
+func dropPageCache(b testing.TB, dir string) {
 	b.Helper()
 	paths, err := filepath.Glob(filepath.Join(dir, "*"))
 	require.NoError(b, err)
@@ -103,5 +103,33 @@ func dropPageCache(b *testing.B, dir string) {
 		}
 		require.NoError(b, unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED))
 		require.NoError(b, f.Close())
+	}
+}
+
+// BenchmarkBlockSize measures random gets and the memory of the indexes, for an engine of 500 MB
+// with records of 1 KiB. A warm get finds its block in the page cache, and a cold one on the disk.
+// The block cache of an encrypted engine has few of them.
+func BenchmarkBlockSize(b *testing.B) {
+	const records = 500_000
+	for _, encryption := range [][]byte{nil, randomBytes(1, 32)} {
+		for _, size := range []int{4 << 10, 8 << 10, 16 << 10, 32 << 10} {
+			b.Run(fmt.Sprintf("encrypted=%t/%dKiB", encryption != nil, size>>10), func(b *testing.B) {
+				s := openWithRecords(b, Options{EncryptionKey: encryption, blockSize: size}, records)
+				b.ReportMetric(float64(s.IndexBytes())*1000/float64(s.DataBytes()), "index-MB/GB")
+				micros := func(gets int) float64 {
+					begin := time.Now()
+					getRandom(b, s, gets, records)
+					return float64(time.Since(begin).Microseconds()) / float64(gets)
+				}
+				getRandom(b, s, records/5, records) // maps the pages
+				b.ReportMetric(micros(records/5), "warm-us")
+				runtime.LockOSThread()
+				defer runtime.UnlockOSThread()
+				evict(b, s)
+				before := bytesFromDisk(b)
+				b.ReportMetric(micros(200), "cold-us")
+				b.ReportMetric(float64(bytesFromDisk(b)-before)/200/1000, "cold-KB")
+			})
+		}
 	}
 }

@@ -3,6 +3,7 @@ package store
 import (
 	"context"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/neogan74/konsul/internal/clock/sleep"
@@ -14,7 +15,7 @@ import (
 
 const (
 	// collectPoll is the time between two checks whether a collection is due, and collectRetryPause
-	// that time after an error.
+	// the least such time after an error.
 	collectPoll       = time.Second
 	collectRetryPause = 30 * time.Second
 )
@@ -25,9 +26,13 @@ func (s *Store) startCollector() {
 	// A program that embeds the engine may always end before the first poll, and add one small file
 	// in each run. So these are merged now.
 	s.collectIfDue()
-	if d := s.Live(); d.blobs.Stats().RecordBytes >= garbageBytes {
-		d.collectAt = d.Watermark() // the last run may have left garbage
+	// The last run may have left garbage, and any of its blobs may be replaced above the watermark.
+	d := s.Live()
+	size := d.blobs.Stats().RecordBytes
+	if size >= garbageBytes {
+		d.collectAt = d.Watermark()
 	}
+	d.replaced.add(d.Published(), size)
 	s.wg.Go(func() {
 		pause := collectPoll
 		for sleep.For(s.closing, pause) == nil {
@@ -54,9 +59,10 @@ func (s *Store) collectIfDue() (pause time.Duration) {
 	if !reached && !d.blobs.Stats().Fragmented {
 		return collectPoll
 	}
+	begin := time.Now()
 	if err := c.run(); err != nil && c.interrupted() == nil {
 		s.log.Warn("collecting old large records failed; retrying", "error", err)
-		return collectRetryPause
+		return sleep.AfterFailure(time.Since(begin), collectRetryPause)
 	}
 	if reached {
 		d.collectAt = 0
@@ -74,6 +80,63 @@ func (d *Dir) CollectBlobs(ctx context.Context) error {
 		return nil
 	}
 	return collection{ctx: ctx, dir: d}.run()
+}
+
+// HasBlobGarbage reports whether CollectBlobs would free enough to be worth a scan of all keys.
+// That is so when writes have replaced a sixteenth of the blobs, and a small share of the tables'
+// size, or when the last collection has left more garbage than may stay now.
+func (d *Dir) HasBlobGarbage() bool {
+	stats := d.blobs.Stats()
+	if d.replaced.upTo(d.Watermark()) > max(stats.RecordBytes/16, d.tableBytes()/64) {
+		return true
+	}
+	return stats.GarbageBytes > collection{dir: d}.MaxGarbage(stats.DiskBytes-stats.GarbageBytes)
+}
+
+// replacedBlobs adds up the records of the blobs that writes have replaced or deleted since the
+// last collection. Such a blob becomes garbage when the watermark passes that write.
+type replacedBlobs struct {
+	mu sync.Mutex
+	// garbage has the writes that the watermark has passed.
+	garbage int64
+	// waiting has the writes that the watermark passes next, and newer has all later ones. With a
+	// single batch, steady writes would keep its index above the watermark.
+	waiting, newer replacedBatch
+}
+
+// replacedBatch has the bytes that the writes up to an index have replaced.
+type replacedBatch struct {
+	index uint64
+	bytes int64
+}
+
+func (r *replacedBlobs) add(index uint64, bytes int64) {
+	if bytes == 0 {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.newer.index = max(r.newer.index, index)
+	r.newer.bytes += bytes
+}
+
+// upTo returns the bytes that are known to be garbage at a watermark.
+func (r *replacedBlobs) upTo(watermark uint64) int64 {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for r.waiting.index <= watermark && r.waiting.bytes+r.newer.bytes > 0 {
+		r.garbage += r.waiting.bytes
+		r.waiting = r.newer
+		r.newer = replacedBatch{}
+	}
+	return r.garbage
+}
+
+// collected subtracts a result of upTo, whose garbage a collection has found.
+func (r *replacedBlobs) collected(bytes int64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.garbage = max(r.garbage-bytes, 0)
 }
 
 // collection is one collection of the blobs of a Dir. It implements blobs.Owner.
@@ -94,7 +157,15 @@ func (c collection) isWorthwhile() bool {
 	return written >= min(c.dir.tableBytes()+c.dir.blobs.Stats().RecordBytes/4, c.spare()/8)
 }
 
-func (c collection) run() error { return c.dir.guard.Report(c.dir.blobs.Collect(c)) }
+func (c collection) run() error {
+	d := c.dir
+	garbage := d.replaced.upTo(d.Watermark())
+	if err := d.blobs.Collect(c); err != nil {
+		return d.guard.Report(err)
+	}
+	d.replaced.collected(garbage)
+	return nil
+}
 
 // spare returns the free bytes that the engine may use for a while; 0 in memory.
 func (c collection) spare() int64 {
@@ -113,6 +184,7 @@ func (c collection) interrupted() error {
 // never delays the removal of a secret. If the watermark rises, the scan can miss only stubs that
 // are garbage by then.
 func (c collection) ScanStubs(fn func(key []byte, version uint64)) (watermark uint64, err error) {
+	c.dir.blobScans.Add(1)
 	defer c.dir.guard.ReleaseAllPages()
 	state := c.dir.Read(c.dir.Watermark())
 	defer state.Close()

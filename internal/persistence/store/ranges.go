@@ -160,6 +160,9 @@ func (s *Store) WaitSwept(ctx context.Context) error {
 	}
 	defer d.Release()
 	upTo := d.published.Load()
+	if d.HasRanges(0, upTo) {
+		s.WakeSweeper() // it may pause after an error whose cause is gone
+	}
 	for {
 		r := d.ranges.Load()
 		if !r.anyBetween(0, upTo) {

@@ -123,8 +123,10 @@ func (d *decision) run() (Origin, error) {
 	// Only now is it certain that the snapshot and the log can replace the engine.
 	if !d.canReplayAfter(found.intactIndex()) {
 		d.db, err = d.reset(d.db, "it no longer has the state of an intact checkpoint or snapshot", found.intactIndex())
+		return out, err
 	}
-	return out, err
+	d.db.Store().SetCounts(found.intactIndex(), found.counts())
+	return out, nil
 }
 
 // canReplayAfter reports whether the engine still has the state that the entries after index read.
@@ -174,7 +176,7 @@ func (d *decision) trustEngine(out *Origin, found snapshots, cp *Checkpoint) (bo
 	case hasCheckpoint && cp.Index >= found.intactIndex() && Linked(d.first, found.intactIndex()):
 		out.Base = cp.meta()
 		out.clusterID = cp.ClusterID
-		d.db.Store().SetCounts(cp.counts())
+		d.db.Store().SetCounts(cp.Index, cp.counts())
 	case found.meta == nil || found.intactIndex() > durable || logEndsBeforeCorrupt:
 		// A snapshot on disk does not prove that the engine has its state: raft stores a
 		// received one before it is restored. Only the engine's record counts.
@@ -182,7 +184,7 @@ func (d *decision) trustEngine(out *Origin, found snapshots, cp *Checkpoint) (bo
 	default:
 		out.Base = found.meta
 		out.clusterID = found.header.ClusterID
-		d.db.Store().SetCounts(store.Counts{Keys: found.header.Keys, Services: found.header.Services})
+		d.db.Store().SetCounts(found.intactIndex(), found.counts())
 	}
 	if d.last > 0 && d.first > out.Base.Index+1 {
 		return false, nil // the log does not continue from there

@@ -9,6 +9,7 @@ import (
 
 	"github.com/neogan74/konsul/internal/disk/ioerr"
 	"github.com/neogan74/konsul/internal/disk/statefile"
+	"github.com/neogan74/konsul/internal/persistence/store"
 	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/raftstore/datadir"
 	"github.com/neogan74/konsul/raftstore/internal/snapstore"
@@ -29,6 +30,11 @@ func (s snapshots) intactIndex() uint64 {
 		return 0
 	}
 	return s.meta.Index
+}
+
+// counts returns those of the newest intact snapshot; zero if there is none.
+func (s snapshots) counts() store.Counts {
+	return store.Counts{Keys: s.header.Keys, Services: s.header.Services}
 }
 
 // index is the newest index of any snapshot.
