@@ -77,10 +77,10 @@ raft:
   # API addresses of the cluster's nodes, e.g. [ "a:8500", "b:8500", "c:8500" ]; this node's own may be
   # among them, so that all nodes can have the same list. Tried until joined; harmless later.
   join: []                           # [KONSUL_JOIN] comma separated
-  # A snapshot is due after snapshot_threshold entries; with 256 MiB of data or more, when the log is as
-  # large as the data. trailing_logs entries stay in the log for followers that lag.
+  # A snapshot is due when the log is as large as the data, and has snapshot_threshold entries or
+  # 64 MiB. trailing_logs entries stay in the log for followers that lag.
   snapshot_threshold: 8192           # [KONSUL_RAFT_SNAPSHOT_THRESHOLD]
-  snapshot_interval: 30s             # [KONSUL_RAFT_SNAPSHOT_INTERVAL] how often to check
+  snapshot_interval: 10s             # [KONSUL_RAFT_SNAPSHOT_INTERVAL] shortest time between two
   trailing_logs: 10240               # [KONSUL_RAFT_TRAILING_LOGS]
   snapshot_retention: 2              # [KONSUL_RAFT_SNAPSHOT_RETENTION]
   # A leader that is silent for heartbeat_timeout is replaced; one that has exited is replaced at

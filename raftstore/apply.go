@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -43,7 +44,8 @@ type writer struct {
 // View waits for that.
 //
 // A failed condition is a result, not an error. A command that exceeds the work limit of one entry
-// takes several entries, and the result is their sum.
+// takes several entries, and the result is their sum. If the keys of a deleted prefix cannot be
+// counted in time, its result stays Uncounted and has a lower bound.
 //
 // An error tells the caller whether it may repeat the command:
 //   - After command.ErrNoIdentity, *command.LimitError and *command.InvalidError, nothing was
@@ -78,12 +80,25 @@ func (w *writer) Apply(ctx context.Context, p Proposal) (*command.Result, error)
 		}
 	}
 	if txn, ok := m.(*command.Txn); ok && err == nil {
-		if err := w.fsm.CountDeleted(ctx, txn, res); err != nil {
-			return nil, Unknown(fmt.Errorf("entry %d took effect, "+
-				"but the number of keys that it deleted cannot be read on this node: %w", res.Index, err))
-		}
+		w.countDeleted(ctx, txn, res)
 	}
 	return res, err
+}
+
+// countDeleted counts the keys that an applied transaction has deleted by prefix. The write has
+// succeeded in any case, so counting takes at most half of the time that is left, and otherwise
+// leaves a lower bound. ctx must have a deadline.
+func (w *writer) countDeleted(ctx context.Context, txn *command.Txn, res *command.Result) {
+	if !slices.ContainsFunc(res.Results, (*command.OpResult).GetUncounted) {
+		return
+	}
+	deadline, _ := ctx.Deadline()
+	ctx, cancel := context.WithTimeout(ctx, time.Until(deadline)/2)
+	defer cancel()
+	err := w.fsm.CountDeleted(ctx, txn, res)
+	if err != nil && ctx.Err() == nil {
+		w.log.Warn("cannot count the keys of a deletion", "index", res.Index, "error", err)
+	}
 }
 
 // maxPause bounds the pause between the entries of one command.

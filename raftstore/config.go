@@ -65,9 +65,10 @@ type Config struct {
 	// shows one: for example, a message that stops in the middle (5 s).
 	StallTimeout time.Duration
 
-	// SnapshotThreshold is the number of entries after which a snapshot is taken (8192),
-	// checked every SnapshotInterval to twice that (30 s). TrailingLogs entries below a
-	// snapshot stay in the log, for followers that lag (10240).
+	// A snapshot is due when the log since the last one is as large as the state, and has 64 MiB or
+	// SnapshotThreshold entries (8192). SnapshotInterval is the shortest time between two of them
+	// (10 s). TrailingLogs entries below a snapshot stay in the log, for followers that lag
+	// (10240).
 	SnapshotThreshold uint64
 	SnapshotInterval  time.Duration
 	TrailingLogs      uint64
@@ -114,9 +115,6 @@ type Config struct {
 
 	// Only tests set the remaining fields.
 
-	// largeState is the size of the state from which only bytes, not entries, trigger snapshots;
-	// 0 = the default of snapstore.
-	largeState int64
 	// now is the clock from which the leader counts cluster time, usually time.Now.
 	now func() time.Time
 	// beforeApply is called before each batch is applied.
@@ -129,7 +127,7 @@ const defaultBindAddr = "127.0.0.1:7000"
 func (c Config) withDefaults() Config {
 	c.BindAddr = cmp.Or(c.BindAddr, defaultBindAddr)
 	c.SnapshotThreshold = cmp.Or(c.SnapshotThreshold, 8192)
-	c.SnapshotInterval = cmp.Or(c.SnapshotInterval, 30*time.Second)
+	c.SnapshotInterval = cmp.Or(c.SnapshotInterval, 10*time.Second)
 	c.TrailingLogs = cmp.Or(c.TrailingLogs, 10240)
 	c.SnapshotRetention = cmp.Or(c.SnapshotRetention, 2)
 	c.Heartbeat = cmp.Or(c.Heartbeat, time.Second)

@@ -134,7 +134,7 @@ func (s *Store) CloseEmbedded() error {
 	}
 	longLog := filesys.Usage(s.logs.Dir) >= max(compactLogBytes, s.storedBytes()/2)
 	if longLog || s.disk.BelowMinimum() {
-		ctx, cancel := context.WithTimeout(context.Background(), compactTimeout)
+		ctx, cancel := context.WithTimeout(context.Background(), compactTimeout+s.db.ScanTime())
 		defer cancel()
 		if _, err := s.Compact(ctx); err != nil {
 			s.log.Warn("cannot free the space of old data before closing", "error", err)

@@ -13,9 +13,6 @@ import (
 	"github.com/neogan74/konsul/raftstore/internal/future"
 )
 
-// SetLargeState sets the size from which a state is large.
-func (c *Config) SetLargeState(bytes int64) { c.largeState = bytes }
-
 // BeforeApply calls fn before each batch is applied.
 func (c *Config) BeforeApply(fn func()) { c.beforeApply = fn }
 
@@ -129,6 +126,10 @@ func (n *node) setLevel(level disk.Level, on bool) {
 	}
 	n.disk.Assume(level, nil)
 }
+
+// RefusedForSpace acts as if this node had refused the snapshot at index, which needs so many
+// bytes.
+func (s *Store) RefusedForSpace(index uint64, bytes int64) { s.refusal.Store(&refusal{index, bytes}) }
 
 // TermOf is the term of an entry in this node's log, 0 = not there.
 func (s *Store) TermOf(index uint64) uint64 { return s.logs.TermOf(index) }

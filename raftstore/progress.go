@@ -25,8 +25,8 @@ const (
 	// longApply is how many times longer a leader may take while it applies entries. The engine can
 	// wait seconds for a compaction, and that of the next leader would, too.
 	longApply = 20
-	// longRestore is how long a leader may take to complete a restore, for which it writes the
-	// whole state. The next leader would have to begin again.
+	// longRestore is how long a leader may take to complete a restore, besides the time to write
+	// the whole state. The next leader would have to begin again.
 	longRestore = 10 * time.Minute
 	// maxDoublings bounds the growth of the limits after a node has stepped down.
 	maxDoublings = 5
@@ -151,7 +151,7 @@ func (w *progressWatch) isWorking(waited time.Duration) bool {
 	var limit time.Duration
 	switch {
 	case w.fsm.RestoreIndex() > w.commit:
-		limit = longRestore
+		limit = longRestore + w.db.ScanTime()
 		probeTimeout = w.cfg.StallTimeout // the restore itself slows the disk down
 	case w.logs.Writing() > 0:
 		limit = w.cfg.StallTimeout

@@ -16,7 +16,7 @@ const (
 	// snapScrubPause is the time between two later checks, and snapScrubRate their bytes a second.
 	snapScrubPause = time.Minute
 	snapScrubRate  = 2 << 20
-	// snapRetry is the pause before another attempt to replace a damaged snapshot.
+	// snapRetry is the shortest pause before another attempt to replace a damaged snapshot.
 	snapRetry = 2 * time.Second
 )
 
@@ -99,12 +99,13 @@ func (c *repair) replace(ids ...string) {
 	c.why.Store(&why)
 	for {
 		before := c.fsm.SnapshotIndex()
+		begin := time.Now()
 		err := c.take()
 		if err == nil {
 			break
 		}
 		c.log.Warn("cannot take a snapshot to replace the damaged one yet", "newest", before, "error", err)
-		if sleep.For(c.stopping, snapRetry) != nil {
+		if c.pauseAfterFailure(begin) != nil {
 			return
 		}
 	}
@@ -115,6 +116,11 @@ func (c *repair) replace(ids ...string) {
 	}
 	c.why.Store(nil)
 	c.log.Info("the damaged snapshot was replaced", "index", c.fsm.SnapshotIndex())
+}
+
+// pauseAfterFailure waits after a failed snapshot that began at begin, or until the node stops.
+func (c *repair) pauseAfterFailure(begin time.Time) error {
+	return sleep.For(c.stopping, sleep.AfterFailure(time.Since(begin), snapRetry))
 }
 
 // take returns when there is a new snapshot. Right after a start raft cannot take one until a
@@ -143,8 +149,10 @@ func (c *repair) logDamaged(index uint64, err error) {
 	c.log.Error("a log entry is damaged; a snapshot replaces it", "index", index, "error", err)
 	go func() {
 		defer c.replacingEntry.Store(false)
+		begin := time.Now()
 		if err := c.take(); err != nil {
 			c.log.Warn("cannot take a snapshot to replace a damaged log entry", "error", err)
+			_ = c.pauseAfterFailure(begin) // the next read of the entry then starts another attempt
 		}
 	}()
 }

@@ -28,6 +28,7 @@ const (
 	methodHistory      uint16 = 14 // see history.History.Serve; any node
 	methodCommitNotice uint16 = 15 // readindex.Response -> nothing; follower
 	methodCanLead      uint16 = 16 // nanoseconds in 8 bytes -> a bool in 1 byte; follower
+	methodReadiness    uint16 = 17 // an index in 8 bytes -> transport.Readiness in 1 byte; follower
 
 	// A version that changes the digest of a state must use another id.
 	methodCompare uint16 = 12 // divergence.Report -> divergence.Round, in JSON; leader
@@ -67,6 +68,7 @@ func (s *Store) registerMethods() {
 	s.server.Handle(methodDisk, peer.Small(longestCall), s.guard.handleDisk)
 	s.server.Handle(methodCommitNotice, peer.Small(longestCall), s.handleCommitNotice)
 	s.server.Handle(methodCanLead, peer.Small(longestCall), s.progress.handleCanLead)
+	s.server.Handle(methodReadiness, peer.Small(longestCall), s.handleReadiness)
 }
 
 // handleApply responds to a command from another node. That node logs what its client gets. This

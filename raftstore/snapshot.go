@@ -3,6 +3,7 @@ package raftstore
 import (
 	"cmp"
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -15,6 +16,8 @@ import (
 	"github.com/neogan74/konsul/raftstore/datadir"
 	"github.com/neogan74/konsul/raftstore/internal/snapstore"
 	"github.com/neogan74/konsul/raftstore/internal/startup"
+	"github.com/neogan74/konsul/raftstore/internal/status"
+	"github.com/neogan74/konsul/raftstore/internal/transport"
 	"github.com/neogan74/konsul/raftstore/restore"
 )
 
@@ -67,10 +70,14 @@ func (o ownSnapshots) WriteSnapshot(w io.Writer) error {
 
 func (o ownSnapshots) FreedBytes() int64 {
 	// The log keeps its trailing entries, and the rest of the segments at both ends.
-	segment := cmp.Or(o.cfg.SegmentSize, startup.DefaultSegmentSize)
-	keptLog := snapstore.TrailingBytes(o.fsm.StateBytes()) + 2*int64(segment)
+	keptLog := snapstore.TrailingBytes(o.fsm.StateBytes()) + 2*o.segmentBytes()
 	freedLog := max(filesys.Usage(o.logs.Dir)-keptLog, 0)
 	return filesys.Usage(datadir.SnapshotDir(o.cfg.DataDir)) + freedLog
+}
+
+// segmentBytes returns the largest size of a file of the log.
+func (n *node) segmentBytes() int64 {
+	return int64(cmp.Or(n.cfg.SegmentSize, startup.DefaultSegmentSize))
 }
 
 // continuesSnapshot is transport.Options.Continues.
@@ -91,6 +98,7 @@ func (s *Store) endsWithSnapshot(index, term uint64) bool {
 
 // checkReceived checks a snapshot that a leader sends, while it arrives.
 func (s *Store) checkReceived(req *raft.InstallSnapshotRequest, r io.Reader) error {
+	s.refusal.Store(nil)
 	// Raft would take the state back before the restore, and keep the log that continues after it.
 	// Raft's main goroutine waits for this check, so no fast-forward can follow it.
 	if reset := s.fsm.RestoreIndex(); req.LastLogIndex < reset && reset <= s.fsm.SnapshotIndex() {
@@ -113,7 +121,9 @@ func (s *Store) readReceived(req *raft.InstallSnapshotRequest, r io.Reader) erro
 	if req.LastLogIndex == s.fsm.RestoreIndex() { // a fast-forward to the state that this node has
 		engineBytes = func(_, _ uint64) int64 { return 0 }
 	}
-	if err := s.disk.FitsAboveReserve("the snapshot", req.Size+engineBytes(0, uint64(req.Size))); err != nil {
+	least := req.Size + engineBytes(0, uint64(req.Size))
+	if err := s.disk.FitsAboveReserve("the snapshot", least); err != nil {
+		s.refusal.Store(&refusal{req.LastLogIndex, least})
 		return err
 	}
 	footer, err := snapstore.CheckReceived(r, req.LastLogIndex, s.ClusterID(), func(err error) {
@@ -123,5 +133,55 @@ func (s *Store) readReceived(req *raft.InstallSnapshotRequest, r io.Reader) erro
 	if err != nil {
 		return err
 	}
-	return s.disk.FitsAboveReserve("the snapshot's engine", engineBytes(footer.Records, footer.Bytes))
+	engine := engineBytes(footer.Records, footer.Bytes)
+	if err := s.disk.FitsAboveReserve("the snapshot's engine", engine); err != nil {
+		s.refusal.Store(&refusal{req.LastLogIndex, req.Size + engine})
+		return err
+	}
+	return nil
+}
+
+// refusal describes a leader's snapshot for which this node lacked the space. The zero value stands
+// for a start, which may have removed the cause of any failure.
+type refusal struct {
+	index uint64
+	bytes int64 // of free space that it needs
+}
+
+// handleReadiness tells a leader whose snapshot has failed whether another attempt would succeed.
+// It reports a recovery only once, because the next attempt may fail before it reaches this node.
+func (s *Store) handleReadiness(_ context.Context, _ string, request []byte) ([]byte, error) {
+	if !s.isUp() {
+		return nil, status.Encode(ErrNotReady)
+	}
+	var index uint64
+	if _, err := binary.Decode(request, binary.BigEndian, &index); err != nil {
+		return nil, fmt.Errorf("decoding the index of the snapshot: %w", err)
+	}
+	last := s.refusal.Load()
+	if last == nil || (last.index != 0 && last.index != index) {
+		return []byte{byte(transport.CauseUnknown)}, nil
+	}
+	fits := s.disk.FitsAboveReserve("the snapshot", last.bytes) == nil
+	if !fits {
+		return []byte{byte(transport.LacksSpace)}, nil
+	}
+	s.refusal.CompareAndSwap(last, nil)
+	return []byte{byte(transport.Recovered)}, nil
+}
+
+// askReceiver calls handleReadiness on a follower. It is transport.Options.AskReceiver.
+func (n *node) askReceiver(follower raft.Server, snapshotIndex uint64) transport.Readiness {
+	ctx, cancel := context.WithTimeout(n.closing, n.MinTimeout())
+	defer cancel()
+	request := binary.BigEndian.AppendUint64(nil, snapshotIndex)
+	response, err := n.client.Call(ctx, string(follower.ID), string(follower.Address), methodReadiness, request)
+	if err != nil || len(response) != 1 {
+		return transport.CauseUnknown
+	}
+	readiness := transport.Readiness(response[0])
+	if readiness == transport.LacksSpace && n.fsm.SnapshotIndex() > snapshotIndex {
+		return transport.CauseUnknown // the newer snapshot may be smaller
+	}
+	return readiness
 }

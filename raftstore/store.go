@@ -61,6 +61,9 @@ type Store struct {
 	// have no response yet.
 	forwarded  mono.Instant
 	responding atomic.Int64
+	// refusal is nil unless this node has refused the last snapshot for lack of space, or has got
+	// none since its start.
+	refusal atomic.Pointer[refusal]
 
 	closeOnce sync.Once
 	shutErr   error

@@ -7,16 +7,13 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/internal/disk/ioerr"
 	"github.com/neogan74/konsul/raftstore/datadir"
 )
 
-// A trial run reads the state, so one that fails is repeated only after trialPause, or after
-// trialShare times its duration if that is longer.
-const (
-	trialPause = time.Minute
-	trialShare = 20
-)
+// trialPause is the shortest pause after a failed trial run, which reads the state.
+const trialPause = time.Minute
 
 // Snapshots describes the snapshots of a node to its SnapshotGate.
 type Snapshots interface {
@@ -103,8 +100,9 @@ func (g *SnapshotGate) loan() int64 {
 	return min(g.snapshots.FreedBytes(), max(d.minFree-d.headroom, 0))
 }
 
-// snapshotMargin ends a snapshot this many bytes before the node would refuse writes.
-const snapshotMargin = 16 << 20
+// snapshotMargin ends a snapshot this many bytes before the node would refuse writes. It must
+// exceed what another writer takes at once, and a new segment of the log takes 32 MiB.
+const snapshotMargin = 48 << 20
 
 // snapshotKeepFree returns the free space that a snapshot with this loan must leave, so that the
 // node still accepts the commands that it accepts now.
@@ -152,7 +150,7 @@ func (g *SnapshotGate) Check() error {
 	if !errors.Is(err, datadir.ErrDiskFull) {
 		return err
 	}
-	pause := max(trialPause, trialShare*time.Since(begin))
+	pause := sleep.AfterFailure(time.Since(begin), trialPause)
 	g.nextTrial.Store(new(time.Now().Add(pause)))
 	return g.doesNotFit(keepFree)
 }

@@ -57,7 +57,7 @@ func TestASnapshotEndsBeforeWritesAreRefused(t *testing.T) {
 	g := gateWithLargeTables(t, func() error { return nil })
 	err := g.Run(func() error {
 		require.NoError(t, g.Grow(100))
-		g.disk.measured.Store(&state{free: g.disk.minFree + snapshotMargin/2})
+		g.disk.measured.Store(&state{free: g.disk.minFree + 32<<20}) // a new segment of the log takes that
 		require.Error(t, g.Grow(100))
 		return errors.New("the text that Raft makes of it")
 	})

@@ -204,13 +204,22 @@ func (r *Restorer) retry(ctx context.Context, m proto.Message, c Choices) (*comm
 			return nil, status.Unknown(stepError(res))
 		case err == nil:
 			return res, nil
-		case !repeatable(err), time.Now().After(end):
+		case !repeatable(err), time.Since(end) > r.fastForwardTime(m):
 			return nil, status.UnknownIf(unknown, err)
 		}
 		if err := sleep.For(ctx, retryPause); err != nil {
 			return nil, status.UnknownIf(unknown, fmt.Errorf("%w: %w", status.ErrNotReady, err))
 		}
 	}
+}
+
+// fastForwardTime returns how much longer than stallTimeout a command is repeated. The cluster
+// refuses the write after a restore during the fast-forward, which writes the whole state.
+func (r *Restorer) fastForwardTime(m proto.Message) time.Duration {
+	if _, isStep := m.(*command.Restore); isStep {
+		return 0
+	}
+	return r.DB.ScanTime()
 }
 
 // repeatable reports whether another attempt may succeed.

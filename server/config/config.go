@@ -136,8 +136,8 @@ type Raft struct {
 	AdvertiseAddr     string        `key:"advertise_addr" env:"KONSUL_RAFT_ADVERTISE_ADDR" doc:"host:port under which other nodes reach bind_addr; host names are kept, not resolved (default: bind_addr)"`
 	BootstrapExpect   int           `key:"bootstrap_expect" env:"KONSUL_BOOTSTRAP_EXPECT" alias:"bootstrap-expect" doc:"nodes to wait for before the first election (default: 1 without join, 0 with)"`
 	Join              []string      `key:"join" env:"KONSUL_JOIN" alias:"join" doc:"API addresses of the cluster's nodes, comma separated; may include this node"`
-	SnapshotThreshold uint64        `key:"snapshot_threshold" env:"KONSUL_RAFT_SNAPSHOT_THRESHOLD" doc:"log entries since the last snapshot that trigger the next one; with 256 MiB of data or more, writing a quarter of the data's size triggers it"`
-	SnapshotInterval  time.Duration `key:"snapshot_interval" env:"KONSUL_RAFT_SNAPSHOT_INTERVAL" doc:"how often to check whether a snapshot is due"`
+	SnapshotThreshold uint64        `key:"snapshot_threshold" env:"KONSUL_RAFT_SNAPSHOT_THRESHOLD" doc:"a snapshot is due when the log is as large as the data, and has this many entries or 64 MiB"`
+	SnapshotInterval  time.Duration `key:"snapshot_interval" env:"KONSUL_RAFT_SNAPSHOT_INTERVAL" doc:"shortest time between two scheduled snapshots"`
 	TrailingLogs      uint64        `key:"trailing_logs" env:"KONSUL_RAFT_TRAILING_LOGS" doc:"log entries kept after a snapshot, for followers that are a little behind"`
 	HeartbeatTimeout  time.Duration `key:"heartbeat_timeout" env:"KONSUL_RAFT_HEARTBEAT_TIMEOUT" doc:"time without contact after which a follower starts an election and a leader steps down; raise it on a noisy host or a slow network"`
 	ElectionTimeout   time.Duration `key:"election_timeout" env:"KONSUL_RAFT_ELECTION_TIMEOUT" doc:"how long a candidate waits for votes before it tries again; a longer heartbeat_timeout raises it"`
@@ -250,12 +250,10 @@ func Default() Config {
 			},
 		},
 		Raft: Raft{
-			BindAddr:        "127.0.0.1:7000",
-			BootstrapExpect: 1,
-			// A snapshot writes the whole state. Checking only every SnapshotInterval keeps it
-			// from running continuously under load.
+			BindAddr:          "127.0.0.1:7000",
+			BootstrapExpect:   1,
 			SnapshotThreshold: 8192,
-			SnapshotInterval:  30 * time.Second,
+			SnapshotInterval:  10 * time.Second,
 			TrailingLogs:      10240,
 			// A shared host pauses a process for some hundred milliseconds, which must cause no
 			// election. A leader whose process has exited is replaced without this timeout.

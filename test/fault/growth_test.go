@@ -287,7 +287,7 @@ func TestASnapshotBorrowsTheSpaceThatItFrees(t *testing.T) {
 		putRandom(t, n, fmt.Sprint("app/", i))
 	}
 	dropHistory(t, n) // afterwards the node has no other space to free
-	_, err := (&disk{mount: filepath.Dir(n.DataDir)}).leave((256 + 50) << 20)
+	_, err := (&disk{mount: filepath.Dir(n.DataDir)}).leave((256 + 82) << 20)
 	must(t, err)
 
 	index := putRandom(t, n, "before")

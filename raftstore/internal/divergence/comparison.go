@@ -20,7 +20,7 @@ const (
 	// The pause after a scan is comparePauseFactor times its duration, at least minComparePause.
 	comparePauseFactor = 100
 	minComparePause    = 15 * time.Second
-	// compareTimeout bounds a scan, which pins the versions since its index.
+	// compareTimeout plus Storage.ScanTime bounds a scan, which pins the versions since its index.
 	compareTimeout = 15 * time.Minute
 )
 
@@ -65,6 +65,7 @@ func (r Round) difference(digest string) string {
 // Storage is the part of mvcc.DB that a Comparison reads.
 type Storage interface {
 	Digest(ctx context.Context, index uint64) (sum [32]byte, records uint64, err error)
+	ScanTime() time.Duration
 	Watermark() uint64
 	Published() uint64
 	Unverified() int64
@@ -137,7 +138,7 @@ func (c *Comparison) scanDue(index uint64) bool {
 
 // scan sets this node's digest at index. After an error it has none.
 func (c *Comparison) scan(ctx context.Context, index uint64) {
-	limited, cancel := context.WithTimeout(ctx, compareTimeout)
+	limited, cancel := context.WithTimeout(ctx, compareTimeout+c.Storage.ScanTime())
 	defer cancel()
 	begun := time.Now()
 	sum, _, err := c.Storage.Digest(limited, index)

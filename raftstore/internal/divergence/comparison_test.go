@@ -51,9 +51,10 @@ func (e *engine) Digest(context.Context, uint64) ([32]byte, uint64, error) {
 	return sum, 0, nil
 }
 
-func (*engine) Watermark() uint64 { return 1 }
-func (*engine) Published() uint64 { return 7 }
-func (*engine) Unverified() int64 { return 0 }
+func (*engine) ScanTime() time.Duration { return 0 }
+func (*engine) Watermark() uint64       { return 1 }
+func (*engine) Published() uint64       { return 7 }
+func (*engine) Unverified() int64       { return 0 }
 
 func TestWhichMemberDiverges(t *testing.T) {
 	voters := []raft.ServerID{"leader", "b", "c"}

@@ -42,9 +42,6 @@ func (s *Log) Compact() error {
 	return s.DeleteRange(first, keep) // leaves the entry at keep
 }
 
-// Retains reports whether the log has entries only because a follower needs them.
-func (s *Log) Retains() bool { return s.compactTo.Load() != 0 }
-
 // SendingSnapshot records the last entry of a snapshot that a follower gets. If the log begins
 // right after that entry, as it does after a restore, the next message to the follower still needs
 // its term. By then newer snapshots may have replaced this one.

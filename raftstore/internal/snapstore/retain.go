@@ -14,6 +14,9 @@ import (
 // the installation.
 const retainedTimes = 3
 
+// minRetainedBytes is the size up to which the log is retained beside a small state.
+const minRetainedBytes = 256 << 20
+
 // Keep implements raftlog.Hooks.Keep: it retains the entries that followers need to catch up. If
 // the log is too large for that, it gives up the followers that are furthest behind.
 func (s *Schedule) Keep(first, wanted uint64) uint64 {
@@ -40,7 +43,7 @@ func (s *Schedule) Keep(first, wanted uint64) uint64 {
 
 // retainedLimit is the size on disk up to which the log is retained for followers.
 func (s *Schedule) retainedLimit() int64 {
-	return min(max(retainedTimes*s.StateBytes(), s.LargeState), s.SpareBytes())
+	return min(max(retainedTimes*s.StateBytes(), s.minRetained), s.SpareBytes())
 }
 
 // furthestBehind returns the follower that needs the oldest entry below wanted, and that entry;

@@ -27,13 +27,14 @@ func TestTheRetainedLogIsBoundedInBytes(t *testing.T) {
 		"both need a snapshot":       {logBytes, plenty, 32, 100},
 	} {
 		s := NewSchedule(ScheduleOptions{
-			Log: log, LargeState: 1, Logger: hclog.NewNullLogger(),
+			Log: log, Logger: hclog.NewNullLogger(),
 			StateBytes: func() int64 { return c.state },
 			SpareBytes: func() int64 { return c.spare },
 			Followers: func() map[raft.ServerID]uint64 {
 				return map[raft.ServerID]uint64{"n2": 20, "n3": 30, "n4": 200}
 			},
 		})
+		s.minRetained = 1
 		require.Equal(t, c.want, s.Keep(c.first, 100), name)
 	}
 }
@@ -43,7 +44,7 @@ func TestAFullDiskEndsTheRetentionForFollowersAtTheSameEntry(t *testing.T) {
 	log := &raftlog.Log{Dir: t.TempDir()}
 	require.NoError(t, os.WriteFile(filepath.Join(log.Dir, "segment"), make([]byte, 1<<10), 0o600))
 	s := NewSchedule(ScheduleOptions{
-		Log: log, LargeState: 1, Logger: hclog.NewNullLogger(),
+		Log: log, Logger: hclog.NewNullLogger(),
 		StateBytes: func() int64 { return 0 },
 		SpareBytes: func() int64 { return 0 },
 		Followers:  func() map[raft.ServerID]uint64 { return map[raft.ServerID]uint64{"n2": 20, "n3": 20, "n4": 21} },

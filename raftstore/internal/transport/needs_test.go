@@ -51,6 +51,10 @@ func TestTheLeaderWaitsWhileASnapshotIsInstalled(t *testing.T) {
 					require.Empty(t, n1.Needs())
 					return
 				case <-time.After(7 * time.Second):
+					if _, failed := n1.failedSnapshots.Load(raft.ServerID("n2")); failed {
+						n1.Mute(1) // ends the wait for the next attempt
+						continue
+					}
 					require.Equal(t, map[raft.ServerID]uint64{"n2": 7}, n1.Needs())
 					require.NoError(t, n1.AppendEntries("n2", n2.LocalAddr(), heartbeat, &raft.AppendEntriesResponse{}))
 				}
@@ -68,6 +72,7 @@ func TestASnapshotWithoutTheLogAfterItIsNotSent(t *testing.T) {
 		})
 		require.NoError(t, n1.Log.StoreLogs(logs(9, 10, 1)))
 		m := &raft.InstallSnapshotRequest{RPCHeader: header, Term: 1, LastLogIndex: 7, Size: 5}
+		time.AfterFunc(time.Minute, func() { n1.Mute(1) }) // ends the wait for the next attempt
 		err := n1.InstallSnapshot("n2", n2.LocalAddr(), m, &raft.InstallSnapshotResponse{}, strings.NewReader("state"))
 		require.ErrorIs(t, err, errLogGone)
 	})

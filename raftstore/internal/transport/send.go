@@ -149,7 +149,8 @@ func (t *Transport) TimeoutNow(
 	return repeated(func() error { return t.NetworkTransport.TimeoutNow(id, peerAt(id, target), args, resp) })()
 }
 
-// InstallSnapshot implements raft.Transport.
+// InstallSnapshot implements raft.Transport. After a failure it returns only when another attempt
+// is worth its cost; see awaitResend.
 func (t *Transport) InstallSnapshot(
 	id raft.ServerID,
 	target raft.ServerAddress,
@@ -167,8 +168,19 @@ func (t *Transport) InstallSnapshot(
 	err = t.checkResponse(id, args.Term, resp.Term, err)
 	if err != nil || !resp.Success {
 		t.needs.forget(id) // the next attempt sends the newest snapshot
+		// An open file would keep its disk space during the wait, even if a newer snapshot replaces
+		// it. Raft closes it again, and ignores that error.
+		if file, ok := data.(io.Closer); ok {
+			_ = file.Close() // it was only read
+		}
+		if err != nil && !errors.Is(err, errMuted) {
+			t.log.Warn("a snapshot has failed, and is sent again when the follower can take it",
+				"node", id, "error", err)
+		}
+		t.awaitResend(id, args, resp)
 		return err
 	}
+	t.failedSnapshots.Delete(id)
 	t.noteStored(id, args.LastLogIndex, math.MaxUint64)
 	return nil
 }

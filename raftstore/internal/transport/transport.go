@@ -46,6 +46,9 @@ type Options struct {
 	Admit func(from raft.ServerID, cmd any) error
 	// CheckSnapshot reads a snapshot that arrives, and returns an error to refuse it.
 	CheckSnapshot func(*raft.InstallSnapshotRequest, io.Reader) error
+	// AskReceiver, if not nil, asks a follower whether it could now take the snapshot at an index,
+	// which has failed.
+	AskReceiver func(follower raft.Server, snapshotIndex uint64) Readiness
 	// Continues, if not nil, reports whether this node's snapshot replaces the leader's entry with
 	// this index and term, although raft may have another term for it.
 	Continues func(index, term uint64) bool
@@ -85,6 +88,8 @@ type Transport struct {
 	reservation reservation
 	// connected has the ids of the members for which stayConnected runs.
 	connected sync.Map
+	// failedSnapshots has the failures of each follower whose last snapshot has failed.
+	failedSnapshots sync.Map
 
 	// node is nil until Start, which closes started.
 	node    atomic.Pointer[node]
