@@ -77,9 +77,9 @@ func (c Cluster) Leader(ctx context.Context) (Leader, error) {
 }
 
 // Digest returns the digest of a node's state at an index, for which it waits; 0 = the newest. Use
-// Cluster.Node to choose the node.
+// Cluster.Node to choose the node. It reads all data, so only the context bounds its time.
 func (c Cluster) Digest(ctx context.Context, at uint64) (Digest, error) {
-	req := &request{Method: http.MethodGet, Path: "/cluster/digest", Read: true, Extra: adminWait}
+	req := &request{Method: http.MethodGet, Path: "/cluster/digest", Read: true, NoTimeout: true}
 	if at > 0 {
 		req.setUint("at", at)
 	}
@@ -113,9 +113,11 @@ func (c Cluster) Transfer(ctx context.Context, to string) (string, error) {
 	return result.LeaderID, err
 }
 
-// Snapshot makes the leader take a Raft snapshot and returns its index.
+// Snapshot makes the leader take a Raft snapshot and returns its index. It writes all data, so only
+// the context bounds its time.
 func (c Cluster) Snapshot(ctx context.Context) (uint64, error) {
-	result, err := fetch[wire.SnapshotTaken](ctx, c.client, adminRequest("/cluster/snapshot", map[string]string{}))
+	req := &request{Method: http.MethodPost, Path: "/cluster/snapshot", Document: map[string]string{}, NoTimeout: true}
+	result, err := fetch[wire.SnapshotTaken](ctx, c.client, req)
 	return result.Index, err
 }
 

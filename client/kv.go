@@ -135,6 +135,9 @@ func (c *Client) Delete(ctx context.Context, key string, options ...WriteOption)
 
 // DeletePrefix removes all keys with a prefix atomically and returns their number. An empty prefix
 // is refused: see DeleteAll.
+//
+// The node counts for up to 5 s, which is enough for about a million keys. After that the number is
+// a lower bound, and the option WithMeta reports Meta.AtLeast.
 func (c *Client) DeletePrefix(ctx context.Context, prefix string, options ...WriteOption) (int, error) {
 	if prefix == "" {
 		return 0, apicall.BadRequest("an empty prefix matches every key: use DeleteAll")
@@ -144,7 +147,7 @@ func (c *Client) DeletePrefix(ctx context.Context, prefix string, options ...Wri
 	return c.deleteMany(ctx, req.applyWrite(options))
 }
 
-// DeleteAll removes all keys atomically and returns their number.
+// DeleteAll removes all keys atomically and returns their number, as DeletePrefix does.
 func (c *Client) DeleteAll(ctx context.Context, options ...WriteOption) (int, error) {
 	req := &request{Method: http.MethodDelete, Path: "/kv"}
 	req.set("all", "true")
@@ -153,5 +156,8 @@ func (c *Client) DeleteAll(ctx context.Context, options ...WriteOption) (int, er
 
 func (c *Client) deleteMany(ctx context.Context, req *request) (int, error) {
 	result, err := fetch[wire.PrefixDeleted](ctx, c, req)
+	if err == nil && req.Meta != nil {
+		req.Meta.AtLeast = result.AtLeast
+	}
 	return int(result.Deleted), err
 }

@@ -13,6 +13,9 @@ type OpResult struct {
 	Entry Entry
 	// Deleted is how many keys a delete or delete_prefix removed.
 	Deleted int
+	// AtLeast is set if the node could not count all keys of a delete_prefix. They are all
+	// deleted, and Deleted is a lower bound.
+	AtLeast bool
 	// Sum is the value of the key after an add.
 	Sum int64
 
@@ -35,6 +38,7 @@ func (r *OpResult) UnmarshalJSON(b []byte) error {
 		Sum     *int64 `json:"sum"`
 		Deleted bool   `json:"deleted"`
 		Count   int    `json:"count"`
+		AtLeast bool   `json:"at_least"`
 	}
 	if err := json.Unmarshal(b, &j); err != nil {
 		return err
@@ -51,6 +55,7 @@ func (r *OpResult) UnmarshalJSON(b []byte) error {
 		r.Found = *j.Found
 	}
 	r.Deleted = j.Count
+	r.AtLeast = j.AtLeast
 	if j.Deleted {
 		r.Deleted = 1
 	}

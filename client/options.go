@@ -25,6 +25,8 @@ type Meta struct {
 	// Permissions is, for a list of keys, a text that changes with the token's permissions; "" if
 	// tokens are off.
 	Permissions string
+	// AtLeast reports, for DeletePrefix and DeleteAll, that the returned number is a lower bound.
+	AtLeast bool
 }
 
 // ReadOption changes how something is read; see Stale, MaxStale, At, AsOf, Wait, Healthy,

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/http"
 	"strconv"
-	"time"
 
 	"github.com/neogan74/konsul/client/apicall"
 	"github.com/neogan74/konsul/client/wire"
@@ -78,7 +77,7 @@ type RollbackResult struct {
 
 // Rollback gives keys the values and flags that they had in an earlier state, with new, durable
 // writes. It replaces all writes since then; to revert one change, use [Changes.Undo]. It needs
-// write permission for the whole prefix, and may take up to an hour.
+// write permission for the whole prefix, and only the context bounds its time.
 //
 // A rollback is not atomic. Check Skipped and Conflicts in the result, because they are not errors.
 //
@@ -116,7 +115,7 @@ func (c Changes) Rollback(ctx context.Context, o RollbackOptions) (RollbackResul
 func (r *request) asRewrite(cluster, message string, dryRun bool) {
 	r.Read = dryRun
 	r.Harmless = true
-	r.Extra = time.Hour
+	r.NoTimeout = true // the time grows with the keys
 	r.Cluster = cluster
 	r.Meta = new(apicall.Meta)
 	r.set("dry_run", strconv.FormatBool(dryRun))
@@ -152,9 +151,10 @@ func (c Changes) sendRollback(ctx context.Context, req *request) (RollbackResult
 }
 
 // CanUndoDeletion reports whether a node's history would keep the keys with a prefix, so that
-// Undo could revert [Client.DeletePrefix]. It needs the same permission, and transfers no keys.
+// Undo could revert [Client.DeletePrefix]. It needs the same permission, and transfers no keys. The
+// node may read many of them, so only the context bounds its time.
 func (c Changes) CanUndoDeletion(ctx context.Context, prefix string) (bool, error) {
-	req := &request{Method: http.MethodDelete, Path: "/kv", Read: true, Extra: time.Minute}
+	req := &request{Method: http.MethodDelete, Path: "/kv", Read: true, NoTimeout: true}
 	req.set("prefix", prefix)
 	req.set("dry_run", "true")
 	plan, err := fetch[wire.DeletionPlan](ctx, c.client, req)

@@ -47,8 +47,12 @@ type wireError struct {
 	Text  string `json:"text"`
 }
 
-// longestCall bounds the duration of a call from another node; a snapshot takes the longest.
-const longestCall = 10 * time.Minute
+// longestCall bounds the duration of a call from another node, and longestSnapshot that of a
+// snapshot. Usually the caller sends an earlier deadline.
+const (
+	longestCall     = 10 * time.Minute
+	longestSnapshot = 24 * time.Hour
+)
 
 // register registers this package's methods for calls of other nodes.
 func (m *Manager) register(s *peer.Server) {
@@ -60,7 +64,9 @@ func (m *Manager) register(s *peer.Server) {
 	s.Handle(methodJoin, checked, m.ofMembers(handler(leading(m, m.leader.join)), m.joinOfNonMember))
 	s.Handle(methodLeave, checked, m.ofMembers(handler(leading(m, m.leader.leave)), m.refuse))
 	s.Handle(methodTransfer, checked, m.ofMembers(handler(leading(m, m.leader.transfer)), m.refuse))
-	s.Handle(methodSnapshot, checked, m.ofMembers(handler(leading(m, m.leader.snapshot)), m.refuse))
+	slow := checked
+	slow.Time = longestSnapshot
+	s.Handle(methodSnapshot, slow, m.ofMembers(handler(leading(m, m.leader.snapshot)), m.refuse))
 	s.Handle(methodRemoved, checked, m.ofMembers(handler(m.removedHere), m.refuse))
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"time"
 
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/internal/persistence/history"
@@ -47,6 +48,7 @@ type storeNode struct {
 // Storage has the methods of Node that *mvcc.DB implements.
 type Storage interface {
 	Published() uint64
+	ScanTime() time.Duration
 	WaitPublished(ctx context.Context, index uint64) error
 	Digest(ctx context.Context, index uint64) (sum [32]byte, records uint64, err error)
 	Usage() (mvcc.Usage, error)

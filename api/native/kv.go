@@ -105,9 +105,11 @@ type writeResult struct {
 	Message string `json:"message,omitzero"`
 	Op      string `json:"op,omitzero"`
 	wire.EncodedKey
-	// Deleted is set for the deletion of a key, and Count for that of a prefix.
+	// Deleted is set for the deletion of a key, and Count for that of a prefix. AtLeast is as in
+	// wire.PrefixDeleted.
 	Deleted *bool   `json:"deleted,omitzero"`
 	Count   *uint64 `json:"count,omitzero"`
+	AtLeast bool    `json:"at_least,omitzero"`
 	Sum     *int64  `json:"sum,omitzero"`
 	// Value is Sum as a string, because JavaScript rounds numbers above 2^53.
 	Value       string `json:"value,omitzero"`
@@ -122,6 +124,7 @@ func newWriteResult(kind kv.OpKind, key []byte, res *kv.OpResult) *writeResult {
 	switch kind {
 	case kv.OpDeletePrefix:
 		out.Count = new(res.GetDeleted())
+		out.AtLeast = res.GetUncounted()
 		return out
 	case kv.OpDelete:
 		out.Deleted = new(res.GetFound())

@@ -5,7 +5,6 @@ import (
 	"net/http"
 
 	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/service/apierror"
 	"github.com/neogan74/konsul/service/kv"
 )
@@ -38,8 +37,8 @@ func (h kvHandlers) deletePrefix(r *api.Request) error {
 		plan, err := h.keys.PlanDeletion(r.Context(), r.Caller(), prefix)
 		return respond(r, plan, err)
 	}
-	deleted, index, err := h.keys.DeletePrefix(r.Context(), r.Caller(), prefix)
-	return respond(r, wire.PrefixDeleted{Deleted: deleted, Index: index}, err)
+	deleted, err := h.keys.DeletePrefix(r.Context(), r.Caller(), prefix)
+	return respond(r, deleted, err)
 }
 
 // readPrefix reads the last parameter of a request without a body, which is prefix or all.

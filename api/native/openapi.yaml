@@ -2223,6 +2223,9 @@ components:
       description: A deletion has `deleted` and `index`. A dry run has only `undoable`.
       properties:
         deleted: {$ref: "#/components/schemas/Count"}
+        at_least: &atLeast
+          type: boolean
+          description: The deletion is complete, but the node could not count all its keys, so the number is a lower bound.
         index: {$ref: "#/components/schemas/Index"}
         undoable: {type: boolean, description: Whether the node's history would keep the keys.}
     RollbackResult:
@@ -2527,6 +2530,7 @@ components:
         author: {$ref: "#/components/schemas/Author"}
         deleted: {type: boolean, description: Whether the key of a `delete` existed.}
         count: {$ref: "#/components/schemas/Count"}
+        at_least: *atLeast
     BulkBody:
       type: object
       description: >-

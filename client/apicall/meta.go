@@ -18,6 +18,7 @@ type Meta struct {
 	Staleness       time.Duration
 	EncryptedAtRest bool
 	Permissions     string
+	AtLeast         bool
 }
 
 // MetaOf reads the headers of a response.

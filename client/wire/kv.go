@@ -5,6 +5,8 @@ import "encoding/json"
 // PrefixDeleted is the response to DELETE /kv.
 type PrefixDeleted struct {
 	Deleted uint64 `json:"deleted"`
+	// AtLeast is set if the node could not count all deleted keys, so Deleted is a lower bound.
+	AtLeast bool   `json:"at_least,omitzero"`
 	Index   uint64 `json:"index"`
 }
 

@@ -260,7 +260,7 @@ func (c serverCall) kvDeleteTree() error {
 	if c.has("cas") {
 		return refuse("Conflicting flags: only one of cas and recurse is allowed")
 	}
-	if _, _, err := c.svc.KV.DeletePrefix(c.Context(), c.Caller(), c.Key); err != nil {
+	if _, err := c.svc.KV.DeletePrefix(c.Context(), c.Caller(), c.Key); err != nil {
 		return err
 	}
 	return c.sendBool(true)

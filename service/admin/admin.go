@@ -28,7 +28,8 @@ type Config struct {
 	// SharedProcess refuses profiles and changes of the log level, because the process and the
 	// logger belong to a program that embeds the node.
 	SharedProcess bool
-	// Timeout bounds joining, leaving, transfers, snapshots and digests. Default 60 s.
+	// Timeout bounds joining, leaving, transfers, and the wait for the index of a digest. Default
+	// 60 s.
 	Timeout time.Duration
 	// HealthTimeout bounds the checks of readiness and health. It is at least 800 ms.
 	HealthTimeout time.Duration

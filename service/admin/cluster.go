@@ -75,12 +75,12 @@ func (a *Admin) Digest(ctx context.Context, c *request.Caller, at *uint64) (wire
 	if err := cmp.Or(request.Require(c, permission.On(acl.Cluster, acl.Read)), a.backend.Readable()); err != nil {
 		return wire.Digest{}, err
 	}
-	ctx, cancel := a.adminContext(ctx, c)
+	ctx, cancel := request.LongContextFor(ctx, c, a.backend.JobTimeout())
 	defer cancel()
-	ctx, stop := a.backend.UntilDrained(ctx)
-	defer stop(nil)
 	if at != nil { // first, because an index that is never reached must not block other digests
-		if err := node.WaitPublished(ctx, *at); err != nil {
+		waiting, stop := context.WithTimeout(ctx, a.cfg.Timeout)
+		defer stop()
+		if err := node.WaitPublished(waiting, *at); err != nil {
 			return wire.Digest{}, err
 		}
 	}
@@ -94,18 +94,14 @@ func (a *Admin) Digest(ctx context.Context, c *request.Caller, at *uint64) (wire
 	return wire.Digest{Index: index, Digest: hex.EncodeToString(sum[:]), Records: records}, err
 }
 
-// adminContext lets the request take Config.Timeout.
-func (a *Admin) adminContext(ctx context.Context, c *request.Caller) (context.Context, context.CancelFunc) {
-	c.Ticket().ExtendDeadlines(a.cfg.Timeout)
-	return context.WithTimeout(ctx, a.cfg.Timeout)
-}
-
-// changeCluster requires cluster: write, and calls change with the context of adminContext.
+// changeCluster requires cluster: write, and calls change with a context that ends after
+// Config.Timeout.
 func (a *Admin) changeCluster(ctx context.Context, c *request.Caller, change func(context.Context) error) error {
 	if err := request.Require(c, permission.On(acl.Cluster, acl.Write)); err != nil {
 		return err
 	}
-	ctx, cancel := a.adminContext(ctx, c)
+	c.Ticket().ExtendDeadlines(a.cfg.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, a.cfg.Timeout)
 	defer cancel()
 	return apierror.OfWrite(change(ctx))
 }
@@ -191,9 +187,11 @@ func (a *Admin) Transfer(ctx context.Context, c *request.Caller, to string) (lea
 // TakeSnapshot makes the leader take a Raft snapshot, and returns its index. It needs cluster:
 // write.
 func (a *Admin) TakeSnapshot(ctx context.Context, c *request.Caller) (index uint64, err error) {
-	err = a.changeCluster(ctx, c, func(ctx context.Context) (err error) {
-		index, err = a.cluster.TakeSnapshot(ctx)
-		return err
-	})
-	return index, err
+	if err := request.Require(c, permission.On(acl.Cluster, acl.Write)); err != nil {
+		return 0, err
+	}
+	ctx, cancel := request.LongContextFor(ctx, c, a.backend.JobTimeout())
+	defer cancel()
+	index, err = a.cluster.TakeSnapshot(ctx)
+	return index, apierror.OfWrite(err)
 }

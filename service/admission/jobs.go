@@ -1,6 +1,6 @@
 package admission
 
-// Job is a kind of request that can take up to an hour. Each kind has a few slots.
+// Job is a kind of request that can take long. Each kind has a few slots.
 type Job int
 
 // The kinds of jobs.

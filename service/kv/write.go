@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/service/request"
 )
 
@@ -89,15 +90,15 @@ func (k *KV) Delete(ctx context.Context, c *request.Caller, key []byte, cas CAS)
 	return res.Results[0].Found, nil
 }
 
-// DeletePrefix deletes all keys with a prefix in one write; the empty prefix means every key. It
-// returns their number and the index of the write. The caller needs write permission for every key
-// with the prefix, whether it exists or not.
-func (k *KV) DeletePrefix(ctx context.Context, c *request.Caller, prefix []byte) (deleted, index uint64, err error) {
+// DeletePrefix deletes all keys with a prefix in one write; the empty prefix means every key. The
+// caller needs write permission for every key with the prefix, whether it exists or not.
+func (k *KV) DeletePrefix(ctx context.Context, c *request.Caller, prefix []byte) (wire.PrefixDeleted, error) {
 	res, err := k.applyTxn(ctx, c, single(&Op{Kind: OpDeletePrefix, Key: prefix}, CAS{}))
 	if err != nil {
-		return 0, 0, err
+		return wire.PrefixDeleted{}, err
 	}
-	return res.Results[0].Deleted, res.Index, nil
+	result := res.Results[0]
+	return wire.PrefixDeleted{Deleted: result.Deleted, AtLeast: result.Uncounted, Index: res.Index}, nil
 }
 
 // single returns a transaction of one operation.

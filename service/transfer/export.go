@@ -41,7 +41,7 @@ func (t *Transfer) Export(
 	if err := cmp.Or(apierror.CheckPrefix("prefix", prefix), request.Require(c, needed)); err != nil {
 		return err
 	}
-	job, end, err := request.BeginJob(ctx, c, admission.TransferJob)
+	job, end, err := request.BeginJob(ctx, c, admission.TransferJob, t.backend.JobTimeout())
 	if err != nil {
 		return err
 	}

@@ -11,9 +11,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/neogan74/konsul/api/apitest"
+	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/cluster"
+	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/service"
 	"github.com/neogan74/konsul/service/admin"
@@ -201,6 +206,40 @@ func TestDigest(t *testing.T) {
 	short := apitest.Start(t,
 		apitest.Config{Service: service.Config{Admin: admin.Config{Timeout: time.Millisecond}}}, l, nil)
 	short.Get("/cluster/digest?at=1000000").Want(503, "not_ready")
+}
+
+// largeNode is a node that needs two hours to read its state.
+type largeNode struct{ service.Node }
+
+func (largeNode) ScanTime() time.Duration { return 2 * time.Hour }
+
+func (n largeNode) Digest(ctx context.Context, index uint64) ([32]byte, uint64, error) {
+	if err := sleep.For(ctx, n.ScanTime()); err != nil {
+		return [32]byte{}, 0, err
+	}
+	return n.Node.Digest(ctx, index)
+}
+
+// largeCluster is a cluster whose leader needs two hours for a snapshot.
+type largeCluster struct{ admin.Cluster }
+
+func (largeCluster) TakeSnapshot(ctx context.Context) (uint64, error) {
+	return 7, sleep.For(ctx, 2*time.Hour)
+}
+
+func TestTheTimeForADigestOrASnapshotGrowsWithTheState(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s := apitest.Start(t, apitest.Config{}, largeNode{apitest.NewLocal(t)}, largeCluster{apitest.SomeCluster()})
+		s.Put("/kv/a", "1").Want(200)
+		c, err := client.New(client.Config{Addresses: []string{s.URL}, HTTPClient: s.HTTP.Client()})
+		require.NoError(t, err)
+		digest, err := c.Cluster().Digest(t.Context(), 0)
+		require.NoError(t, err)
+		require.NotZero(t, digest.Records)
+		index, err := c.Cluster().Snapshot(t.Context())
+		require.NoError(t, err)
+		require.EqualValues(t, 7, index)
+	})
 }
 
 func TestAnUnreachableVoterDegradesHealthButNotReadiness(t *testing.T) {

@@ -18,7 +18,7 @@ func TestOperationsOnKeysCheckTheirOwnPermission(t *testing.T) {
 			key, read := []byte("k"), service.ReadOptions{}
 			_, open := s.KV.Open(ctx, c, read, key)
 			_, openPrefix := s.KV.OpenPrefix(ctx, c, read, kv.ListOptions{Prefix: key})
-			_, _, deletePrefix := s.KV.DeletePrefix(ctx, c, key)
+			_, deletePrefix := s.KV.DeletePrefix(ctx, c, key)
 			return map[string]error{
 				"Open":         open,
 				"OpenPrefix":   openPrefix,

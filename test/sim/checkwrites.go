@@ -240,7 +240,10 @@ func (c *checker) checkResult(txn *command.Txn, o outcome, attempt *call) {
 	case strings.HasPrefix(target, "/txn"):
 		into = &got
 	case strings.HasPrefix(target, "/kv?prefix="): // it has the count in the field deleted
-		into = &struct{ Deleted *uint64 }{&got.Results[0].Count}
+		into = &struct {
+			Deleted *uint64
+			AtLeast *bool `json:"at_least"`
+		}{&got.Results[0].Count, &got.Results[0].AtLeast}
 	}
 	err := json.Unmarshal(attempt.body, into)
 	for i := range got.Results {
@@ -254,6 +257,12 @@ func (c *checker) checkResult(txn *command.Txn, o outcome, attempt *call) {
 	want := expectedResults(txn, o)
 	if attempt.node == goClient && len(txn.Compare) == 0 {
 		want[0] = goResult(txn.Then[0], want[0])
+	}
+	for i := range min(len(got.Results), len(want)) {
+		// A node that has not counted all deleted keys must say so, and must not count too many.
+		if got.Results[i].AtLeast && got.Results[i].Count <= want[i].Count {
+			want[i].AtLeast, want[i].Count = true, got.Results[i].Count
+		}
 	}
 	if err != nil || got.Succeeded != o.result.Succeeded || !slices.Equal(got.Results, want) {
 		c.report(attempt, "the result differs from the model, which has succeeded: %t, %.600s",

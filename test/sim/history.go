@@ -199,4 +199,5 @@ type entry struct {
 	// Deleted is the result of the deletion of a key, and Count that of a prefix.
 	Deleted bool   `json:"deleted"`
 	Count   uint64 `json:"count"`
+	AtLeast bool   `json:"at_least"`
 }

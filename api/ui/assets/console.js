@@ -79,7 +79,7 @@ async function send(form) {
     method: 'POST',
     headers: {'X-Konsul-Form': pageID},
     body,
-    signal: AbortSignal.timeout(slow ? 3600_000 : 60_000),
+    signal: slow ? null : AbortSignal.timeout(60_000),
   });
   if (fromProxy(response)) return showProxyFailure(form, response);
   const text = await response.text();

@@ -506,8 +506,10 @@ func clusterSnapshot(f *kvFlags) *cobra.Command {
 		Example: "  konsul cluster snapshot",
 		Args:    args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return f.run(cmd, "cluster snapshot", func(c *client.Client) error {
-				index, err := c.Cluster().Snapshot(cmd.Context())
+			return f.stream(cmd, "cluster snapshot", func(c *client.Client) error {
+				ctx, done := f.longStep(cmd, "taking the snapshot")
+				index, err := c.Cluster().Snapshot(ctx)
+				done()
 				if err != nil {
 					return err
 				}

@@ -88,7 +88,9 @@ func (f *kvFlags) compactMembers(cmd *cobra.Command, c *client.Client, s client.
 		var result client.CompactResult
 		node, err := findMember(cmd.Context(), c, s.ClusterID, p)
 		if err == nil {
+			stop := showWait(cmd, "compacting "+p.ID)
 			result, err = node.Admin().Compact(cmd.Context(), o)
+			stop()
 		}
 		refused := errors.Is(err, client.ErrBadRequest) || errors.Is(err, client.ErrForbidden)
 		if o.DropHistory && refused && len(failures) == 0 { // the other members would refuse it too

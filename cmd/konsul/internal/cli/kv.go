@@ -153,6 +153,17 @@ func (c *connection) run(cmd *cobra.Command, what string, fn func(*client.Client
 	})
 }
 
+// longStep returns the context for a request whose time grows with the store, and shows the wait
+// until done is called. The default of --timeout does not apply, but a value from the user does.
+func (c *connection) longStep(cmd *cobra.Command, what string) (ctx context.Context, done func()) {
+	stop := showWait(cmd, what)
+	if !cmd.Flags().Changed("timeout") {
+		return cmd.Context(), stop
+	}
+	ctx, cancel := context.WithTimeout(cmd.Context(), c.timeout)
+	return ctx, func() { cancel(); stop() }
+}
+
 // stream is like run, but has no overall timeout. It is for long transfers and watches.
 func (c *connection) stream(cmd *cobra.Command, what string, fn func(*client.Client) error) error {
 	made, err := c.client(cmd)

@@ -104,19 +104,24 @@ func deletePrefix(cmd *cobra.Command, f *kvFlags, c *client.Client, prefix, mess
 	defer cancel()
 	cmd.SetContext(ctx)
 	var meta client.Meta
-	n, err := commitDeletePrefix(cmd, c, prefix, guarded, client.Message(message), client.WithMeta(&meta))
+	result, err := commitDeletePrefix(cmd, c, prefix, guarded, message, &meta)
 	if err != nil {
 		return err
 	}
-	if n == 0 {
+	n := result.Deleted
+	if n == 0 && !result.AtLeast {
 		hintPattern(cmd, prefix)
 	}
 	doc := map[string]any{"deleted": n, "index": meta.Index}
-	if undoable && n > 0 && meta.Index > 0 {
+	if undoable && (n > 0 || result.AtLeast) && meta.Index > 0 {
 		doc["undo"] = undoCommand(cmd, meta.Index)
 	}
 	text := plural(n, "key is", "keys are") + " deleted"
-	if n > 0 && meta.Index > 1 && !f.json {
+	if result.AtLeast {
+		doc["at_least"] = true
+		text = fmt.Sprintf("all keys with the prefix are deleted: at least %d, "+
+			"but the node could not count them all", n)
+	} else if n > 0 && meta.Index > 1 && !f.json {
 		text += firstKeyLines(ctx, c, prefix, n, client.At(meta.Index-1))
 	}
 	return f.doneWithUndo(cmd, doc, text)
@@ -141,9 +146,9 @@ func firstKeyLines(
 
 // checkUndo reports whether the deletion of a prefix could be undone, and warns if not.
 func checkUndo(cmd *cobra.Command, f *kvFlags, c *client.Client, prefix string) (bool, error) {
-	ctx, cancel := context.WithTimeout(cmd.Context(), f.timeout)
-	defer cancel()
+	ctx, done := f.longStep(cmd, "checking whether the deletion could be undone")
 	undoable, err := c.Changes().CanUndoDeletion(ctx, prefix)
+	done()
 	if err == nil && !undoable {
 		fmt.Fprintln(cmd.ErrOrStderr(), "warning: this deletion cannot be undone, "+
 			"because the keys are too large for the history, or excluded from it")
@@ -152,29 +157,38 @@ func checkUndo(cmd *cobra.Command, f *kvFlags, c *client.Client, prefix string) 
 }
 
 func commitDeletePrefix(
-	cmd *cobra.Command, c *client.Client, prefix string, guarded bool, options ...client.WriteOption,
-) (int, error) {
-	if !guarded {
-		return c.DeletePrefix(cmd.Context(), prefix, options...)
+	cmd *cobra.Command, c *client.Client, prefix string, guarded bool, message string, meta *client.Meta,
+) (client.OpResult, error) {
+	options := []client.WriteOption{client.Message(message), client.WithMeta(meta)}
+	if guarded {
+		return commitOp(cmd, c, client.OpDeletePrefix(prefix), guarded, options...)
 	}
-	result, err := commitOp(cmd, c, client.OpDeletePrefix(prefix), guarded, options...)
-	return result.Deleted, err
+	n, err := c.DeletePrefix(cmd.Context(), prefix, options...)
+	return client.OpResult{Deleted: n, AtLeast: meta.AtLeast}, err
 }
 
 // confirmDeletion shows the keys with a prefix, and asks for confirmation if there are any.
 func confirmDeletion(cmd *cobra.Command, c *client.Client, prefix string) error {
-	n := 0
-	for _, err := range c.Keys(cmd.Context(), client.ListOptions{Prefix: prefix, PageSize: countPage}) {
-		if err != nil {
-			return err
-		}
-		n++
-	}
-	if n == 0 {
-		return nil
+	n, err := countKeys(cmd, c, prefix)
+	if err != nil || n == 0 {
+		return err
 	}
 	text := fmt.Sprintf("This deletes %s with %s",
 		plural(n, "key that starts", "keys that start"), readable([]byte(prefix)))
 	fmt.Fprintln(cmd.ErrOrStderr(), text+firstKeyLines(cmd.Context(), c, prefix, n))
 	return Confirm(cmd, cmd.ErrOrStderr())
+}
+
+// countKeys lists the keys with a prefix, and returns their number.
+func countKeys(cmd *cobra.Command, c *client.Client, prefix string) (int, error) {
+	stop := showWait(cmd, "counting the keys")
+	defer stop()
+	n := 0
+	for _, err := range c.Keys(cmd.Context(), client.ListOptions{Prefix: prefix, PageSize: countPage}) {
+		if err != nil {
+			return 0, err
+		}
+		n++
+	}
+	return n, nil
 }

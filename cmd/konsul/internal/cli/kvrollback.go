@@ -22,7 +22,7 @@ func kvRollback(f *kvFlags) *cobra.Command {
 			"confirmation on a terminal, and prints an undo command.\n\n" +
 			"It does not write locked, ephemeral or expired keys. If another client changes\n" +
 			"a key meanwhile, the command keeps that change and exits with 1.\n\n" +
-			"The command waits up to an hour longer than --timeout.",
+			"Many keys take long, so --timeout does not limit the command.",
 		Example: "  konsul kv rollback --prefix app/ --to 10m --dry-run\n" +
 			"  konsul kv rollback --prefix app/ --to 2026-03-01T09:30:00Z\n" +
 			"  konsul kv rollback --key db/pool --to 1041    # not db/pool_max",

@@ -36,7 +36,7 @@ func kvUndo(f *kvFlags) *cobra.Command {
 			"The result counts a key as restored if the change had deleted it, and as\n" +
 			"reverted if the change had updated it. The undo is a new change, and the last\n" +
 			"line has the command that would undo it in turn.\n\n" +
-			"The command waits up to an hour longer than --timeout.",
+			"Many keys take long, so --timeout does not limit the command.",
 		Example: "  konsul kv undo 281 -m 'the pool was too small'\n  konsul kv undo 281 db/pool    # only this key\n" +
 			"  konsul kv undo 281 --dry-run\n  konsul kv undo 281 --merge    # the file was edited again",
 		Args: args(1, math.MaxInt),

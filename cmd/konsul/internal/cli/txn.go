@@ -88,6 +88,8 @@ func describeResult(r client.OpResult) string {
 	switch {
 	case r.Found, len(r.Entry.Value) > 0: // a get or an add
 		return fmt.Sprintf("%s = %s", readable([]byte(r.Entry.Key)), readable(r.Entry.Value))
+	case r.AtLeast:
+		return fmt.Sprintf("at least %d deleted", r.Deleted)
 	case r.Deleted > 0:
 		return fmt.Sprintf("%d deleted", r.Deleted)
 	case r.Entry.ModifyIndex > 0:
