@@ -226,6 +226,10 @@ func (s *Server) IsLeader() bool { return s.store.IsLeader() }
 // system has chosen.
 func (s *Server) Addr() string { return s.listener.Addr().String() }
 
+// IndexBytes returns the memory of the storage engine's indexes, which grows with the data. It is
+// outside of Go's heap, so subtract it from the memory limit that Go gets.
+func (s *Server) IndexBytes() int64 { return s.store.DB().Store().IndexBytes() }
+
 // Failed returns a channel that is closed when the API's listener or the cluster membership fails
 // permanently. The caller should then call Close, which returns the error.
 func (s *Server) Failed() <-chan struct{} { return s.failure.Done() }

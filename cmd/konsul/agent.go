@@ -61,7 +61,7 @@ func newAgent(cfg *config.Result, reload func() (*config.Result, error), p progr
 // run can handle a second signal or a fatal error meanwhile. Cancelling ctx stops the node.
 func (a *agent) run(ctx context.Context) error {
 	a.log.Info("konsul is starting", "version", programVersion(), "go", runtime.Version(), "pid", os.Getpid())
-	limitHeap(a.log) // before the start, because the node derives its connection limit from it
+	memoryLimit := limitHeap(a.log) // before the start, because the node derives its connection limit from it
 
 	// asked is closed to stop the node. It is not a context that ends with this function, because
 	// after a fatal error the node must not close its parts.
@@ -89,6 +89,9 @@ func (a *agent) run(ctx context.Context) error {
 	for {
 		select {
 		case a.node = <-started:
+			if memoryLimit > 0 {
+				go leaveRoomForIndexes(running, a.log, memoryLimit, a.node.IndexBytes)
+			}
 			if a.reloadPending {
 				a.node.ReloadCredentials()
 			}

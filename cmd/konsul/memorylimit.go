@@ -5,6 +5,7 @@ package main
 import (
 	"context"
 	"math"
+	"os"
 	"runtime/debug"
 	"runtime/metrics"
 	"syscall"
@@ -26,10 +27,40 @@ const (
 	dataShare = 0.5
 )
 
-// limitHeap sets Go's memory limit, unless GOMEMLIMIT is set.
-func limitHeap(log hclog.Logger) {
-	if _, err := memlimit.Set(memlimit.WithRatio(1), memlimit.WithProvider(heapLimit)); err != nil {
+// limitHeap sets Go's memory limit, unless GOMEMLIMIT is set. It returns the limit that it has set,
+// in bytes; 0 = none.
+func limitHeap(log hclog.Logger) int64 {
+	limit, err := memlimit.Set(memlimit.WithRatio(1), memlimit.WithProvider(heapLimit))
+	if err != nil {
 		log.Warn("the memory limit of this process is unknown: set GOMEMLIMIT to 80 % of it", "error", err)
+		return 0
+	}
+	if os.Getenv("GOMEMLIMIT") != "" {
+		return 0
+	}
+	return limit
+}
+
+// indexesEvery is how often the heap's limit follows the size of the engine's indexes.
+const indexesEvery = 5 * time.Second
+
+// leaveRoomForIndexes keeps Go's memory limit at total minus the engine's indexes, which are
+// outside of the heap, until ctx ends. The heap keeps at least a quarter of total, because with
+// less the node would do little but collect garbage.
+func leaveRoomForIndexes(ctx context.Context, log hclog.Logger, total int64, indexBytes func() int64) {
+	warned := false
+	for {
+		indexes := indexBytes()
+		debug.SetMemoryLimit(max(total-indexes, total/4))
+		if indexes > total/2 && !warned {
+			warned = true
+			log.Warn("the indexes of the data take over half of the memory limit: "+
+				"give the node more memory, or delete keys",
+				"index_bytes", indexes, "limit_bytes", total)
+		}
+		if sleep.For(ctx, indexesEvery) != nil {
+			return
+		}
 	}
 }
 

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"context"
 	"runtime/debug"
 	"runtime/metrics"
 	"syscall"
@@ -27,6 +28,20 @@ func TestTheHeapIsLimited(t *testing.T) {
 	defer func() { require.NoError(t, syscall.Setrlimit(syscall.RLIMIT_DATA, &data)) }()
 	limitHeap(hclog.NewNullLogger())
 	require.LessOrEqual(t, debug.SetMemoryLimit(-1), int64(4<<30))
+}
+
+func TestTheHeapLeavesRoomForTheIndexes(t *testing.T) {
+	const total = 8 << 30
+	before := debug.SetMemoryLimit(-1)
+	defer debug.SetMemoryLimit(before)
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+	for indexes, want := range map[int64]int64{0: total, 1 << 30: 7 << 30, total: total / 4} {
+		log := new(testkit.Log)
+		leaveRoomForIndexes(ended, hclog.New(&hclog.LoggerOptions{Output: log}), total, func() int64 { return indexes })
+		require.Equal(t, want, debug.SetMemoryLimit(-1))
+		require.Equal(t, indexes == total, len(log.Lines("over half of the memory limit")) == 1)
+	}
 }
 
 func TestAQuietProcessReleasesMemory(t *testing.T) {
