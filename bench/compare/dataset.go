@@ -13,6 +13,8 @@ type dataset struct {
 	valueSize   int
 	// versions is how often each key is written before the measurement.
 	versions int
+	// compressible makes all but a sixteenth of each value zeros, instead of random bytes.
+	compressible bool
 	// list makes each operation a list of all keys.
 	list bool
 }

@@ -67,7 +67,11 @@ func fill(ctx context.Context, set filler, most int, d dataset) error {
 				var values [][]byte
 				for k := from; k < min(from+batch, keys); k++ {
 					names = append(names, benchKey(int(d.first)+k))
-					values = append(values, randomValue(rnd, valueSize))
+					value := randomValue(rnd, valueSize)
+					if d.compressible {
+						clear(value[valueSize/16:])
+					}
+					values = append(values, value)
 				}
 				errs[w] = set(ctx, names, values)
 				// writing twice does no harm

@@ -41,10 +41,7 @@ var (
 // plot draws the median throughput of puts and gets against the callers, as SVG.
 func plot(cfg *config, systems []system, all []measurement) []byte {
 	var b bytes.Buffer
-	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" viewBox="0 0 %[1]d %[2]d" `+
-		`font-family="sans-serif" font-size="13" fill="%s">`+"\n",
-		2*panelWidth, plotHeight, ink)
-	fmt.Fprintln(&b, "<title>Throughput against the number of concurrent callers</title>")
+	beginPlot(&b, 2*panelWidth, plotHeight, "Throughput against the number of concurrent callers")
 	for i, workload := range []string{"put", "get"} {
 		if slices.Contains(cfg.workloads, workload) {
 			fmt.Fprintf(&b, `<g transform="translate(%d)">`+"\n", i*panelWidth)
@@ -58,6 +55,14 @@ func plot(cfg *config, systems []system, all []measurement) []byte {
 	drawLegend(&b, systems)
 	fmt.Fprintln(&b, "</svg>")
 	return b.Bytes()
+}
+
+// beginPlot writes the start of an SVG file with this size in pixels.
+func beginPlot(w io.Writer, width, height int, title string) {
+	fmt.Fprintf(w, `<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" viewBox="0 0 %[1]d %[2]d" `+
+		`font-family="sans-serif" font-size="13" fill="%s">`+"\n",
+		width, height, ink)
+	fmt.Fprintf(w, "<title>%s</title>\n", title)
 }
 
 // panel has the figures of one workload.

@@ -49,6 +49,8 @@ type system interface {
 	// findLeader waits until all members have a leader, and returns the leader's position in pids.
 	findLeader(ctx context.Context) (int, error)
 	process(position int) *harness.Process
+	// startAgain starts a member that has ended.
+	startAgain(position int) error
 	diskUse() int64
 	pids() []int
 	running() error
@@ -81,6 +83,7 @@ func hostsOf(network, number, members int, secure bool) (hosts []string) {
 // processes are the members of one system.
 type processes struct {
 	list    []*harness.Process
+	starts  []func() (*harness.Process, error)
 	logs    []string
 	proxies []*delayProxy
 }
@@ -147,12 +150,24 @@ func (p *processes) add(dir string, env []string, argv ...string) error {
 		return err
 	}
 	log := filepath.Join(dir, "log")
-	m, err := harness.StartProcess(argv, append([]string{"PATH=" + os.Getenv("PATH"), "HOME=" + dir}, env...), dir, log)
+	env = append([]string{"PATH=" + os.Getenv("PATH"), "HOME=" + dir}, env...)
+	start := func() (*harness.Process, error) { return harness.StartProcess(argv, env, dir, log) }
+	m, err := start()
 	if err != nil {
 		return err
 	}
 	p.list = append(p.list, m)
+	p.starts = append(p.starts, start)
 	p.logs = append(p.logs, log)
+	return nil
+}
+
+func (p *processes) startAgain(position int) error {
+	m, err := p.starts[position]()
+	if err != nil {
+		return err
+	}
+	p.list[position] = m
 	return nil
 }
 

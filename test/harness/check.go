@@ -26,6 +26,16 @@ func (c *Cluster) Verify(t testing.TB, l *Ledger) {
 // refused ones do not exist, unknown ones have their value or do not exist. No write
 // is applied twice.
 func (c *Cluster) Check(l *Ledger) (bad []string) {
+	bad = c.CheckWrites(l)
+	if d, err := c.TrySameDigest(); err != nil {
+		bad = append(bad, fmt.Sprintf("digest %+v: %v", d, err))
+	}
+	return bad
+}
+
+// CheckWrites is Check without the comparison of the digests, which takes minutes for a large
+// state.
+func (c *Cluster) CheckWrites(l *Ledger) (bad []string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	var newest uint64
@@ -42,9 +52,6 @@ func (c *Cluster) Check(l *Ledger) (bad []string) {
 	wg.Wait()
 	for _, f := range found {
 		bad = append(bad, f...)
-	}
-	if d, err := c.TrySameDigest(); err != nil {
-		bad = append(bad, fmt.Sprintf("digest %+v: %v", d, err))
 	}
 	return bad
 }
