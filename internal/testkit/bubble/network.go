@@ -22,6 +22,9 @@ import (
 type Network struct {
 	// From is the IPv4 address of the connections that it dials in a bubble; "" = 127.0.0.1.
 	From string
+	// Latency, if not nil, returns how long data takes on the connections that it dials to an
+	// address in a bubble, in each direction. Like a long cable, it does not limit the rate.
+	Latency func(addr string) time.Duration
 }
 
 // All bubbles share the addresses. A port is used by one bubble only.
@@ -68,7 +71,11 @@ func (n Network) DialContext(ctx context.Context, network, addr string) (net.Con
 	}
 	from, to := address(cmp.Or(n.From, "127.0.0.1")+":0"), address(addr)
 	if found, ok := listeners.Load(addr); ok {
-		l, up, down := found.(*listener), newStream(), newStream()
+		latency := func() time.Duration { return 0 }
+		if n.Latency != nil {
+			latency = func() time.Duration { return n.Latency(addr) }
+		}
+		l, up, down := found.(*listener), newStream(latency), newStream(latency)
 		select {
 		case l.conns <- &conn{in: up, out: down, local: to, remote: from}:
 			conns.Add(2)
@@ -123,6 +130,10 @@ type stream struct {
 	changed        *sync.Cond
 	unread         bytes.Buffer
 	reader, writer end
+
+	latency func() time.Duration
+	// inTransit is the number of bytes at the end of unread that have not arrived yet.
+	inTransit int
 }
 
 type end struct {
@@ -130,7 +141,22 @@ type end struct {
 	deadline time.Time
 }
 
-func newStream() *stream { return &stream{changed: sync.NewCond(new(sync.Mutex))} }
+func newStream(latency func() time.Duration) *stream {
+	return &stream{changed: sync.NewCond(new(sync.Mutex)), latency: latency}
+}
+
+// arrived returns the number of bytes that can be read. The lock is held.
+func (s *stream) arrived() int { return s.unread.Len() - s.inTransit }
+
+// delay keeps the last n bytes from the reader for the time of the latency. The lock is held.
+func (s *stream) delay(n int) {
+	latency := s.latency()
+	if latency == 0 {
+		return
+	}
+	s.inTransit += n
+	time.AfterFunc(latency, func() { s.update(func() { s.inTransit -= n }) })
+}
 
 // update runs fn under the lock and wakes both ends.
 func (s *stream) update(fn func()) {
@@ -176,14 +202,14 @@ func (c *conn) RemoteAddr() net.Addr { return c.remote }
 func (c *conn) Read(b []byte) (n int, err error) {
 	s := c.in
 	s.update(func() {
-		err = s.await(&s.reader, func() bool { return s.unread.Len() > 0 || s.writer.closed })
+		err = s.await(&s.reader, func() bool { return s.arrived() > 0 || (s.writer.closed && s.inTransit == 0) })
 		switch {
 		case err != nil:
 			err = opError("read", c.remote, err)
 		case s.unread.Len() == 0:
 			err = io.EOF
 		default:
-			n, err = s.unread.Read(b)
+			n, err = s.unread.Read(b[:min(len(b), s.arrived())])
 		}
 	})
 	return n, err
@@ -200,6 +226,7 @@ func (c *conn) Write(b []byte) (n int, err error) {
 			err = opError("write", c.remote, syscall.EPIPE)
 		default:
 			n, err = s.unread.Write(b)
+			s.delay(n)
 		}
 	})
 	return n, err
