@@ -77,6 +77,19 @@ func applyMemberRemove(tx *entryTx, m *command.MemberRemove) (*command.Result, e
 	return &command.Result{Index: tx.Index(), Succeeded: found}, nil
 }
 
+// DirectoryOf returns the id of a member's data directory, as this node has applied it. It returns
+// "" if that is not known.
+func (f *FSM) DirectoryOf(id string) (string, error) {
+	view, err := f.db.View()
+	if err != nil {
+		return "", err
+	}
+	defer view.Close()
+	var member record.Member
+	_, err = keys.Read(view, keys.MemberKey(id), &member)
+	return member.Incarnation, err
+}
+
 // Members returns the members in a view, ordered by id.
 func Members(view *mvcc.View) ([]*record.Member, error) {
 	var members []*record.Member

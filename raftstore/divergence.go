@@ -91,7 +91,8 @@ func (s *Store) admitMessage(from raft.ServerID, cmd any) error {
 	return s.logMatch.Admit(from, cmd)
 }
 
-// confirmedTerm asks a leader for a read index, and returns the term in which it leads.
+// confirmedTerm asks a leader for a read index, and returns the term in which it leads. The request
+// is empty, so that other nodes must confirm the leader whose log this node doubts.
 func (n *node) confirmedTerm(id, addr string) (uint64, error) {
 	ctx, cancel := context.WithTimeout(n.closing, n.cfg.Heartbeat)
 	defer cancel()

@@ -11,6 +11,7 @@ import (
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/raftstore/disk"
 	"github.com/neogan74/konsul/raftstore/internal/future"
+	"github.com/neogan74/konsul/raftstore/internal/readindex"
 )
 
 // BeforeApply calls fn before each batch is applied.
@@ -25,6 +26,22 @@ func (s *Store) HoldHeartbeats(fn func(peer string)) {
 	}
 	hold := func(id raft.ServerID) { fn(string(id)) }
 	s.trans.OnHeartbeatResponse.Store(&hold)
+}
+
+// AskReadIndex sends this node's request for a read index to a node that it may not follow.
+func (s *Store) AskReadIndex(ctx context.Context, to *Store) (uint64, error) {
+	b, err := s.client.Call(ctx, to.NodeID(), to.Addr(), methodReadIndex, s.indexRequest().Encode())
+	if err != nil {
+		return 0, err
+	}
+	response, err := readindex.Decode(b)
+	return response.Index, err
+}
+
+// IsConfirmedBy reports whether the request of another node would confirm this one as the leader.
+func (s *Store) IsConfirmedBy(other *Store) bool {
+	_, ok := s.indexConfirmedBy(other.NodeID(), other.indexRequest())
+	return ok
 }
 
 // BeginSnapshot is a snapshot of raft's that is in progress until it is released.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -30,10 +31,11 @@ import (
 //     read never joins a request in progress, whose index may be older than the last write. It
 //     waits for the next one (readindex.Batcher).
 //
-// A follower asks the leader, which follows the same rules as for a read of its own. No rule
-// depends on a clock or a lease. It does not matter if the response is delayed, or if the leader is
-// deposed after the confirmation: writes that the index then lacks were committed after the read
-// began, so the read need not see them.
+// A follower asks the leader, which follows the same rules as for a read of its own. Among three
+// voters, the follower's request is the confirmation of rule 2 (indexConfirmedBy). No rule depends
+// on a clock or a lease. It does not matter if the response is delayed, or if the leader is deposed
+// after the confirmation: writes that the index then lacks were committed after the read began, so
+// the read need not see them.
 
 // ReadIndex returns an index at or above every write that was acknowledged anywhere before the
 // call. It does not wait until this node has applied it. It waits at most Config.ElectionWait
@@ -65,7 +67,7 @@ func (r *reader) ReadIndex(ctx context.Context) (uint64, error) {
 }
 
 // fetchIndex gets the read index for one batch of reads. A leader confirms its own index. A
-// follower sends a request to the leader, where it joins the next batch (handleReadIndex).
+// follower sends a request to the leader (handleReadIndex).
 func (r *reader) fetchIndex() (uint64, error) {
 	if err := r.usable(); err != nil {
 		return 0, err
@@ -83,7 +85,7 @@ func (r *reader) fetchIndex() (uint64, error) {
 	stop := r.leader.afterChange(addr, cancel)
 	defer stop()
 	begun := time.Now()
-	b, err := r.client.Call(ctx, id, addr, methodReadIndex, nil)
+	b, err := r.client.Call(ctx, id, addr, methodReadIndex, r.indexRequest().Encode())
 	if err != nil {
 		return 0, r.remoteRead(addr, err)
 	}
@@ -100,6 +102,12 @@ func (r *reader) fetchIndex() (uint64, error) {
 	// The read need not wait for the leader's next entry or notice.
 	r.commits.Notify(readindex.Commit{Response: resp, Leader: id, Addr: addr})
 	return resp.Index, nil
+}
+
+// indexRequest returns a follower's request. Its term proves that this node has not voted for a
+// later leader, so the request is valid only for the reads that have begun before the call.
+func (r *reader) indexRequest() readindex.Request {
+	return readindex.Request{Term: r.raft.CurrentTerm(), Directory: r.Incarnation(), Address: r.Addr()}
 }
 
 // remoteRead converts an error from the leader. A read may always be repeated.
@@ -133,6 +141,46 @@ func (r *reader) confirmedIndex(ctx context.Context) (uint64, error) {
 		return 0, ErrNotLeader
 	}
 	return r.logs.LastApplicable(commit, r.db.Published)
+}
+
+// indexConfirmedBy returns a read index for the request of a follower, if that request confirms
+// this leader. The index is valid only for the reads of this request. See "A follower confirms its
+// leader" in DESIGN.md.
+func (r *reader) indexConfirmedBy(follower string, request readindex.Request) (index uint64, ok bool) {
+	term := r.leader.ready()
+	if request.Term != term || !r.isMajorityWith(follower) || !r.isSentBy(follower, request) {
+		return 0, false
+	}
+	commit := r.raft.CommitIndex()
+	if !r.leads(term) {
+		return 0, false
+	}
+	index, err := r.logs.LastApplicable(commit, r.db.Published)
+	return index, err == nil
+}
+
+// isMajorityWith reports whether this node and another one are a majority of the voters, by the
+// latest configuration.
+func (r *reader) isMajorityWith(other string) bool {
+	voters := r.voters()
+	count := 0
+	for _, id := range voters {
+		if string(id) == r.NodeID() || string(id) == other {
+			count++
+		}
+	}
+	return count > len(voters)/2
+}
+
+// isSentBy reports whether a request is that of a member itself. A node that the member has
+// replaced has the same id but another data directory, and the original of a copy has another
+// address.
+func (r *reader) isSentBy(member string, request readindex.Request) bool {
+	hasAddress := slices.ContainsFunc(r.servers(), func(srv raft.Server) bool {
+		return string(srv.ID) == member && string(srv.Address) == request.Address
+	})
+	directory, err := r.fsm.DirectoryOf(member)
+	return hasAddress && err == nil && directory != "" && directory == request.Directory
 }
 
 // askOthersAfter is how long a confirmation waits for the fastest majority, before it also asks the

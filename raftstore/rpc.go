@@ -13,6 +13,7 @@ import (
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/peer"
+	"github.com/neogan74/konsul/raftstore/internal/readindex"
 	"github.com/neogan74/konsul/raftstore/internal/status"
 	"github.com/neogan74/konsul/raftstore/timing"
 )
@@ -21,7 +22,7 @@ import (
 // start at 100.
 const (
 	methodApply        uint16 = 1  // an encoded command -> timing.Stages and command.Result; leader
-	methodReadIndex    uint16 = 2  // nothing -> readindex.Response; leader
+	methodReadIndex    uint16 = 2  // readindex.Request, or nothing -> readindex.Response; leader
 	methodMember       uint16 = 3  // nothing -> memberResponse in JSON, or ErrNotMember; any node
 	methodDisk         uint16 = 6  // nothing -> disk.Report; any node
 	methodAwaitLock    uint16 = 13 // a session, a zero byte and a key -> nothing, at its turn; leader
@@ -39,7 +40,7 @@ const longestCall = time.Minute
 
 // manyCallers bounds the requests for a read index. They are tiny, so it admits thousands at a
 // time.
-var manyCallers = peer.Bounds{Request: 256, Response: 256, InFlight: 64 << 20, Time: longestCall, Unguarded: true}
+var manyCallers = peer.Bounds{Request: 1024, Response: 256, InFlight: 64 << 20, Time: longestCall, Unguarded: true}
 
 // forwardedCommands allows more than the proposal queue holds. So under overload it is the queue
 // that refuses commands, and it refuses those of the largest tenant.
@@ -116,9 +117,15 @@ func (s *Store) checkForwarded(body []byte) error {
 	return nil
 }
 
-func (s *Store) handleReadIndex(ctx context.Context, from string, _ []byte) ([]byte, error) {
+// handleReadIndex responds to a follower's request for a read index. Unless the request itself
+// confirms this leader, it joins the next batch of this node's own reads.
+func (s *Store) handleReadIndex(ctx context.Context, from string, request []byte) ([]byte, error) {
 	if err := s.serves(ctx, from); err != nil {
 		return nil, status.Encode(err)
+	}
+	index, ok := s.indexConfirmedBy(from, readindex.DecodeRequest(request))
+	if ok {
+		return s.indexResponseFor(index).Encode(), nil
 	}
 	ctx, cancel := s.withDeadline(ctx)
 	defer cancel()

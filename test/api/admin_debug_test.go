@@ -70,7 +70,7 @@ func TestASlowRequestIsLogged(t *testing.T) {
 		require.Equal(t, http.StatusOK, resp.StatusCode)
 		require.Empty(t, takeLog(log), "waiting for a change or for the client is not slow")
 
-		delay.Store(int64(200 * time.Millisecond))
+		delay.Store(int64(300 * time.Millisecond)) // one round trip makes a request slow
 		s.Put("/kv/private", "2", "X-Request-Id", "r1").Want(200)
 		line := takeLog(log)
 		require.Regexp(t,
