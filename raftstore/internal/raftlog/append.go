@@ -64,10 +64,37 @@ func (s *Log) StoreLogs(logs []*raft.Log) error {
 	s.cut.Store(false)
 	s.installed.Store(false)
 	s.Cache.add(logs)
+	s.announceGrowth()
 	if !s.Flush.pending {
 		s.written(s.batch)
 	}
 	return nil
+}
+
+// Exceeds returns a channel that is closed when the log has an entry after index, or at the next
+// append. The entry may not be on disk yet.
+func (s *Log) Exceeds(index uint64) <-chan struct{} {
+	s.growth.Lock()
+	defer s.growth.Unlock()
+	last, err := s.LastIndex()
+	if err == nil && last > index {
+		done := make(chan struct{})
+		close(done)
+		return done
+	}
+	if s.grown == nil {
+		s.grown = make(chan struct{})
+	}
+	return s.grown
+}
+
+func (s *Log) announceGrowth() {
+	s.growth.Lock()
+	defer s.growth.Unlock()
+	if s.grown != nil {
+		close(s.grown)
+		s.grown = nil
+	}
 }
 
 // batch describes the entries of one StoreLogs call.
