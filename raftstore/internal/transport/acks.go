@@ -42,6 +42,8 @@ type ack struct {
 	took time.Duration
 	// timed is false before the first response, and from a choice by Fastest to the next response.
 	timed bool
+	// roundTrip has seen all responses of the follower in this term.
+	roundTrip RoundTrip
 }
 
 // NewAcks returns the record of a node that has not led yet.
@@ -67,6 +69,8 @@ func (a *Acks) received(from raft.ServerID, term uint64, sent ack) {
 	}
 	sent.took = time.Since(sent.sent)
 	sent.timed = true
+	sent.roundTrip = a.acked[from].roundTrip
+	sent.roundTrip.Observe(sent.took)
 	a.acked[from] = sent
 	close(a.moved)
 	a.moved = make(chan struct{})
@@ -119,6 +123,32 @@ func (a *Acks) Fastest(self raft.ServerID, voters []raft.ServerID) (first, other
 		a.acked[id] = asked
 	}
 	return peers[:needed], peers[needed:]
+}
+
+// RoundTrip estimates the round trip to a follower; 0 before its first response.
+func (a *Acks) RoundTrip(id raft.ServerID) time.Duration {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.acked[id].roundTrip.Estimate()
+}
+
+// MajorityRoundTrip estimates the round trip to the nearest majority of voters, which include this
+// node. It ignores voters that have not responded within timeout, and returns 0 without a majority.
+func (a *Acks) MajorityRoundTrip(voters []raft.ServerID, timeout time.Duration) time.Duration {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	trips := []time.Duration{0} // this node
+	for _, id := range voters {
+		acked := a.acked[id]
+		if time.Since(acked.sent) < timeout {
+			trips = append(trips, acked.roundTrip.Estimate())
+		}
+	}
+	if len(trips) <= len(voters)/2 {
+		return 0
+	}
+	slices.Sort(trips)
+	return trips[len(voters)/2]
 }
 
 // expected estimates the duration of the next exchange.

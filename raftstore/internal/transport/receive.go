@@ -74,7 +74,7 @@ func (t *Transport) mayTakeOver(from raft.ServerID) bool {
 // entries after those of the message. Such entries exist after an installed snapshot, and when they
 // could not be removed: the leader then retries with earlier and earlier entries.
 func commitCompared(m *raft.AppendEntriesRequest) {
-	m.LeaderCommitIndex = min(m.LeaderCommitIndex, m.PrevLogEntry+uint64(len(m.Entries)))
+	m.LeaderCommitIndex = min(m.LeaderCommitIndex, lastIndex(m))
 }
 
 // skipTruncated removes the entries of a message up to the first one of this node's log, if both
@@ -88,7 +88,7 @@ func (t *Transport) skipTruncated(m *raft.AppendEntriesRequest) {
 		return
 	}
 	first, err := t.Log.FirstIndex()
-	if err != nil || first <= m.PrevLogEntry || first > m.PrevLogEntry+uint64(len(m.Entries)) {
+	if err != nil || first <= m.PrevLogEntry || first > lastIndex(m) {
 		return
 	}
 	skipped := first - m.PrevLogEntry

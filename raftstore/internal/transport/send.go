@@ -38,18 +38,28 @@ func (t *Transport) AppendEntries(
 	if err := t.contacts.call(id, target, send); err != nil {
 		return err
 	}
-	if checkResponse := t.OnHeartbeatResponse.Load(); checkResponse != nil {
-		(*checkResponse)(id)
-	}
 	if resp.Term > args.Term {
 		t.newerTerm.Store(resp.Term)
 	}
-	if resp.Success && resp.Term == args.Term {
-		t.Acks.received(id, args.Term, sent)
-		t.needs.responded(id)
-		t.stayConnected(id, target)
+	if isAccepted(args, resp) {
+		t.heartbeatAccepted(id, target, args.Term, sent)
 	}
 	return nil
+}
+
+// isAccepted reports whether a follower has accepted a message, and is in the term of its sender.
+func isAccepted(m *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) bool {
+	return resp.Success && resp.Term == m.Term
+}
+
+// heartbeatAccepted records that a follower has accepted a heartbeat of term.
+func (t *Transport) heartbeatAccepted(id raft.ServerID, target raft.ServerAddress, term uint64, sent ack) {
+	if hook := t.OnHeartbeatResponse.Load(); hook != nil {
+		(*hook)(id)
+	}
+	t.Acks.received(id, term, sent)
+	t.needs.responded(id)
+	t.stayConnected(id, target)
 }
 
 // checkAddress fails an exchange if the member has got another address meanwhile, so that raft
@@ -75,7 +85,7 @@ func (t *Transport) exchange(
 // stored is called when a follower has acknowledged a message. It returns when this node, too, has
 // the entries on disk: only then may raft see the response, see raftlog.Flusher.
 func (t *Transport) stored(id raft.ServerID, args *raft.AppendEntriesRequest) error {
-	last := args.PrevLogEntry + uint64(len(args.Entries))
+	last := lastIndex(args)
 	t.Acks.appended(id, args.Term, last)
 	t.noteStored(id, last, args.LeaderCommitIndex)
 	if len(args.Entries) == 0 {

@@ -39,30 +39,38 @@ const (
 type streams struct {
 	*peer.Listener
 	dialer *peer.Dialer
-	done   chan struct{} // closed by Close
+	// open ends at Close.
+	open    context.Context
+	endOpen context.CancelFunc
 	// responds reports whether a follower responds to heartbeats.
 	responds func(raft.ServerID) bool
 
-	mu     sync.Mutex
-	conns  map[net.Conn]struct{}
-	closed bool
+	mu    sync.Mutex
+	conns map[net.Conn]struct{}
 }
 
 var _ raft.StreamLayer = (*streams)(nil)
 
 func newStreams(l *peer.Listener, d *peer.Dialer) *streams {
-	return &streams{Listener: l, dialer: d, done: make(chan struct{}), conns: make(map[net.Conn]struct{})}
+	s := &streams{Listener: l, dialer: d, conns: make(map[net.Conn]struct{})}
+	s.open, s.endOpen = context.WithCancel(context.Background())
+	return s
 }
 
 // Accept implements net.Listener. It waits for Close: see Transport.accept.
 func (s *streams) Accept() (net.Conn, error) {
-	<-s.done
+	<-s.open.Done()
 	return nil, net.ErrClosed
 }
 
 // Dial implements raft.StreamLayer.
 func (s *streams) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), min(timeout, max(dialTimeout, s.dialer.MinTimeout)))
+	// Close fails each exchange, and some are then repeated. A stop must not wait for their
+	// handshakes with a frozen node.
+	if s.open.Err() != nil {
+		return nil, net.ErrClosed
+	}
+	ctx, cancel := context.WithTimeout(s.open, min(timeout, max(dialTimeout, s.dialer.MinTimeout)))
 	defer cancel()
 	target, snapshot := strings.CutSuffix(string(address), snapshotSuffix)
 	id, addr, _ := strings.Cut(target, "\x00") // see peerAt
@@ -73,13 +81,13 @@ func (s *streams) Dial(address raft.ServerAddress, timeout time.Duration) (net.C
 	d := &dialled{Conn: outbound.Limit(conn, maxResponse), s: s}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.closed {
+	if s.open.Err() != nil {
 		_ = conn.Close()
 		return nil, net.ErrClosed
 	}
 	s.conns[d] = struct{}{}
 	if snapshot {
-		return &installing{Conn: d, responds: func() bool { return s.responds(raft.ServerID(id)) }}, nil
+		return &installing{dialled: d, responds: func() bool { return s.responds(raft.ServerID(id)) }}, nil
 	}
 	return d, nil
 }
@@ -98,12 +106,7 @@ func snapshotPeerAt(id raft.ServerID, addr raft.ServerAddress) raft.ServerAddres
 
 // Close implements net.Listener. Idempotent.
 func (s *streams) Close() error {
-	s.mu.Lock()
-	if !s.closed {
-		s.closed = true
-		close(s.done)
-	}
-	s.mu.Unlock()
+	s.endOpen()
 	s.dropDialled()
 	return s.Listener.Close()
 }
@@ -131,7 +134,18 @@ type dialled struct {
 	sending          time.Duration // time that the bytes written since responseDeadline was set need
 }
 
-// SetDeadline begins an exchange.
+// SetReadDeadline begins the wait for the next response in a pipeline. Its message is already
+// written, but may still be on its way.
+func (d *dialled) SetReadDeadline(t time.Time) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.responseDeadline = t.Add(d.sending)
+	d.sending = 0
+	d.SetLimit(d.Received() + maxResponse)
+	return d.Conn.SetReadDeadline(d.responseDeadline)
+}
+
+// SetDeadline begins an exchange outside a pipeline.
 func (d *dialled) SetDeadline(t time.Time) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -167,7 +181,7 @@ func (d *dialled) Close() error {
 // installing is the connection of a snapshot. The follower responds only when it has installed the
 // snapshot, and after a timeout raft would send it again, forever.
 type installing struct {
-	net.Conn
+	*dialled
 	responds func() bool
 	extended time.Duration
 }
@@ -180,7 +194,7 @@ func (c *installing) Read(b []byte) (int, error) {
 			return n, err
 		}
 		c.extended += ioTimeout
-		if err := c.SetReadDeadline(time.Now().Add(ioTimeout)); err != nil {
+		if err := c.Conn.SetReadDeadline(time.Now().Add(ioTimeout)); err != nil {
 			return 0, err
 		}
 	}

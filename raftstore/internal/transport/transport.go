@@ -28,6 +28,8 @@ type Options struct {
 	StallTimeout time.Duration
 	// HeartbeatTimeout is how long a follower waits for its leader.
 	HeartbeatTimeout time.Duration
+	// MaxEntries is raft.Config.MaxAppendEntries.
+	MaxEntries int
 	// Log has the entries that are sent.
 	Log  *raftlog.Log
 	Acks *Acks
@@ -69,6 +71,7 @@ type Raft interface {
 // Transport sits between raft and raft's own network transport.
 //
 //   - It counts acknowledgements (acks.go).
+//   - It lets the messages to a distant follower overlap (pipeline.go).
 //   - It keeps a node that cannot accept writes from campaigning, and stops the messages of a
 //     leader that has stepped down.
 //   - It limits what a heartbeat may change outside raft's main goroutine (receive.go).
@@ -102,8 +105,8 @@ type Transport struct {
 	exitedTerm atomic.Uint64
 	// newerTerm is the term of the last member that rejected a heartbeat because of its term.
 	newerTerm atomic.Uint64
-	// OnHeartbeatResponse is a test hook. It is called with each response to a heartbeat, before
-	// the response is counted.
+	// OnHeartbeatResponse is a test hook. It is called for each heartbeat that a follower has
+	// accepted, before the response is counted.
 	OnHeartbeatResponse atomic.Pointer[func(raft.ServerID)]
 
 	rpcs chan raft.RPC
@@ -139,7 +142,8 @@ func New(o Options) *Transport {
 	t.inbound.open = map[raft.ServerID]int{}
 	t.NetworkTransport = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream: t.streams, MaxPool: maxPool, Timeout: ioTimeout, Logger: t.log,
-		MaxRPCsInFlight: 1, // no pipelines, see DESIGN.md
+		// A pipeline must never be full; see DESIGN.md. Its channels are shorter by 2.
+		MaxRPCsInFlight: MaxWindow + 2,
 	})
 	t.wg.Go(t.accept)
 	return t
