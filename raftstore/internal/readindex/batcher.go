@@ -1,5 +1,5 @@
 // Package readindex carries read indexes to the readers of a node. A Batcher lets readers share a
-// request, a Response is the leader's message, and a Notifier passes its index to a follower's
+// Request, a Response is the leader's message, and a Notifier passes its index to a follower's
 // Raft. Package raftstore decides which index is safe; see its readindex.go.
 package readindex
 
@@ -7,25 +7,31 @@ import (
 	"context"
 	"sync"
 	"time"
+
+	"github.com/neogan74/konsul/raftstore/internal/transport"
 )
 
-// Batcher lets any number of readers share one request for a read index. Readers that arrive
-// during a request wait for the next one. They must not use the request in progress, because its
-// index may lack a write that was acknowledged just before they arrived.
+// Batcher lets any number of readers share one request for a read index. A reader must not use a
+// request in progress, because its index may lack a write that was acknowledged just before the
+// reader arrived. So it waits for the next request. That begins when the previous one has ended, or
+// earlier if requests spend their time on the network (transport.Window).
 type Batcher struct {
-	// Fetch returns a read index.
+	// Fetch returns a read index. Calls may overlap, and so may those of Done.
 	Fetch func() (uint64, error)
 	// Done is called with the number of readers that a batch had and its duration.
 	Done func(readers int, took time.Duration, err error)
 
-	mu      sync.Mutex
-	next    *indexBatch
-	running bool
+	mu        sync.Mutex
+	next      *indexBatch
+	window    transport.Window
+	roundTrip transport.RoundTrip
 }
 
 // indexBatch is a group of readers that wait for the same index.
 type indexBatch struct {
 	readers int
+	// claimed is set when a goroutine is about to fetch the index.
+	claimed bool
 	// ended is closed when index and err are set.
 	ended chan struct{}
 	index uint64
@@ -51,35 +57,63 @@ func (b *Batcher) join() *indexBatch {
 		b.next = &indexBatch{ended: make(chan struct{})}
 	}
 	b.next.readers++
-	if !b.running {
-		b.running = true
-		go b.run()
+	pause, ok := b.claimLocked()
+	if ok {
+		go b.run(pause)
 	}
 	return b.next
 }
 
-// run fetches indexes until no reader waits.
-func (b *Batcher) run() {
-	for {
-		b.mu.Lock()
-		batch := b.next
-		b.next = nil
-		if batch == nil {
-			b.running = false
-			b.mu.Unlock()
-			return
-		}
-		b.mu.Unlock()
+// claimLocked reports whether the caller must fetch the index of the next batch, and after which
+// pause.
+func (b *Batcher) claimLocked() (pause time.Duration, ok bool) {
+	if b.next == nil || b.next.claimed || b.window.Full() {
+		return 0, false
+	}
+	b.next.claimed = true
+	pause = b.window.Pause()
+	b.window.BeginAfter(pause)
+	return pause, true
+}
+
+// run fetches the index of the batch that it has claimed, and then those of all that it can claim.
+func (b *Batcher) run(pause time.Duration) {
+	for claimed := true; claimed; {
+		time.Sleep(pause)
+		batch := b.take()
 		start := time.Now()
 		batch.index, batch.err = b.Fetch()
-		b.Done(batch.readers, time.Since(start), batch.err)
+		took := time.Since(start)
+		b.Done(batch.readers, took, batch.err)
 		close(batch.ended)
+		pause, claimed = b.finish(took, batch.err)
 	}
+}
+
+// take returns the next batch, which no further reader joins.
+func (b *Batcher) take() *indexBatch {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	batch := b.next
+	b.next = nil
+	return batch
+}
+
+// finish records the end of a request, and tries to claim the next batch.
+func (b *Batcher) finish(took time.Duration, err error) (pause time.Duration, claimed bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.window.End()
+	if err == nil {
+		b.roundTrip.Observe(took)
+		b.window.Observe(took, b.roundTrip.Estimate())
+	}
+	return b.claimLocked()
 }
 
 // Busy reports whether a reader waits.
 func (b *Batcher) Busy() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.running
+	return b.window.InFlight() > 0
 }

@@ -8,8 +8,12 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
+	"github.com/neogan74/konsul/raftstore/internal/transport"
 )
 
 func TestMain(m *testing.M) { testkit.Main(m) }
@@ -19,7 +23,7 @@ func TestMain(m *testing.M) { testkit.Main(m) }
 func TestReadersShareAnIndex(t *testing.T) {
 	bubble.Serial(t, func(t *testing.T) {
 		var fetched atomic.Uint64
-		served := map[int]int{} // batches by their number of readers; Done is called by one goroutine
+		served := map[int]int{} // batches by their number of readers; they end one after the other
 		b := &Batcher{
 			Fetch: func() (uint64, error) {
 				index := fetched.Add(1)
@@ -56,9 +60,50 @@ func TestReadersShareAnIndex(t *testing.T) {
 	})
 }
 
+// Requests overlap if they wait for the network. A reader still never gets an earlier index.
+func TestRequestsOverlapOnlyOnASlowNetwork(t *testing.T) {
+	cases := map[time.Duration]bool{500 * time.Microsecond: false, 40 * time.Millisecond: true}
+	for roundTrip, overlaps := range cases {
+		bubble.Run(t, roundTrip.String(), func(t *testing.T) {
+			var clock, inFlight atomic.Int64
+			var overlapped atomic.Bool
+			b := &Batcher{
+				Fetch: func() (uint64, error) {
+					index := clock.Add(1)
+					requests := inFlight.Add(1)
+					assert.LessOrEqual(t, requests, int64(transport.MaxWindow))
+					overlapped.CompareAndSwap(false, requests > 1)
+					time.Sleep(roundTrip)
+					inFlight.Add(-1)
+					return uint64(index), nil
+				},
+				Done: func(int, time.Duration, error) {},
+			}
+			_, err := b.Wait(t.Context())
+			require.NoError(t, err)
+			var all sync.WaitGroup
+			for range 200 {
+				all.Go(func() {
+					began, arrived := time.Now(), clock.Add(1)
+					index, err := b.Wait(t.Context())
+					assert.NoError(t, err)
+					assert.Greater(t, index, uint64(arrived), "a reader has joined a request in progress")
+					if overlaps {
+						assert.Less(t, time.Since(began), roundTrip*5/4)
+					}
+				})
+				time.Sleep(roundTrip / 50)
+			}
+			all.Wait()
+			require.Equal(t, overlaps, overlapped.Load())
+		})
+	}
+}
+
 func TestAReaderLeavesASlowBatch(t *testing.T) {
 	bubble.Serial(t, func(t *testing.T) {
-		b := &Batcher{running: true} // an earlier batch never ends
+		b := new(Batcher)
+		b.window.Begin() // an earlier batch never ends
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
 		begin := time.Now()
