@@ -7,7 +7,8 @@ import (
 	"github.com/neogan74/konsul/internal/fair"
 )
 
-// Every write and every tick waits for the batch in flight, so a batch must be short.
+// Every write and every tick waits for the batches in flight, so they must be short. The limits
+// apply to all of them together.
 const (
 	// maxBatchBytes ends a batch. Its last proposal may exceed the bound. A small write waits for
 	// two batches of a neighbour's large values, so 0.2 s if the node stores 10 MiB a second.
@@ -18,6 +19,23 @@ const (
 	// the engine is slow.
 	minBatch = 16
 )
+
+// load is the size of some proposals.
+type load struct{ proposals, bytes int }
+
+func (l *load) add(proposals []*proposal) {
+	l.proposals += len(proposals)
+	for _, p := range proposals {
+		l.bytes += len(p.data)
+	}
+}
+
+func (l *load) remove(proposals []*proposal) {
+	l.proposals -= len(proposals)
+	for _, p := range proposals {
+		l.bytes -= len(p.data)
+	}
+}
 
 // backlog has the proposals that wait for a batch. Usually they all fit into the next one, and keep
 // their order of arrival. Otherwise their tenants share each batch equally, and only the proposals
@@ -40,9 +58,15 @@ func (b *backlog) add(p *proposal) {
 	b.arrivedBytes += len(p.data)
 }
 
+// fitsBeside reports whether all proposals would fit into one batch together with others.
+func (b *backlog) fitsBeside(others load) bool {
+	return b.byTenant.Len() == 0 &&
+		others.proposals+len(b.arrived) <= b.limit && others.bytes+b.arrivedBytes <= maxBatchBytes
+}
+
 // takeBatch removes and returns the proposals of the next batch.
 func (b *backlog) takeBatch() []*proposal {
-	if b.byTenant.Len() == 0 && len(b.arrived) <= b.limit && b.arrivedBytes <= maxBatchBytes {
+	if b.fitsBeside(load{}) {
 		batch := slices.Clone(b.arrived)
 		b.clearArrived()
 		return batch

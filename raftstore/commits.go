@@ -41,10 +41,17 @@ func (r *reader) sendCommits() {
 		}
 		published = r.db.Published()
 		commit := r.raft.CommitIndex()
+		// An entry carries the commit index only if it is sent after the commit. With one batch in
+		// flight, that holds for every entry that is not committed yet. If batches overlap, any
+		// entry in the log may have left before the commit.
+		sentBefore := commit
+		if r.leader.queue.overlaps() {
+			sentBefore = r.raft.LastIndex()
+		}
 		if time.Since(begin) < busyInterval {
 			time.Sleep(noticeDelay)
 		}
-		if r.raft.LastIndex() > commit {
+		if r.raft.LastIndex() > sentBefore {
 			continue
 		}
 		notice := r.indexResponseFor(commit).Encode()

@@ -23,3 +23,6 @@ func (s *Store) Proposals() int64 { return s.queue.slots.inUse() }
 
 // LimitContenders makes the leader admit n contenders with short keys from other nodes.
 func (s *Store) LimitContenders(n int64) { s.contenders = fair.NewSlots(n * (contenderBytes + 64)) }
+
+// Overlaps reports whether several batches may be in flight.
+func (s *Store) Overlaps() bool { return s.queue.overlaps() }

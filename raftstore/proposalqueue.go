@@ -14,6 +14,7 @@ import (
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/raftstore/internal/future"
+	"github.com/neogan74/konsul/raftstore/internal/transport"
 	"github.com/neogan74/konsul/raftstore/timing"
 )
 
@@ -64,6 +65,8 @@ func (p *proposal) timingAt(now timing.Reading) timing.Stages {
 // if more are expected (coalescer). So many proposals share the costs of a batch: the sync of each
 // log, the messages, the wake-ups, the engine's commit. A single client never waits.
 //
+// Between distant nodes, a batch does not wait for the end of those before it (mayFollowLocked).
+//
 // One goroutine waits for raft's futures, which cannot be selected on, and sends the next batch.
 type proposalQueue struct {
 	*node
@@ -72,17 +75,28 @@ type proposalQueue struct {
 	mu        sync.Mutex
 	waiting   backlog
 	coalescer coalescer
-	inFlight  bool // a batch is in flight
-	paused    bool // nothing goes to raft, see pause
-	began     time.Time
-	lastIndex uint64      // the batch in flight ends at this index, or after it if ownEntries come between
-	late      *time.Timer // ends the wait for more proposals
+	window    transport.Window // counts the batches in flight
+	inFlight  load             // of all these batches
+	paused    bool             // nothing goes to raft, see pause
+	lastIndex uint64           // the newest batch ends at this index, or after it if ownEntries come between
+	late      *time.Timer      // ends the wait for more proposals, or for the turn of the next batch
+	// unsynced is set until the newest batch is on this node's disk. awaitsSync is set while only
+	// that keeps the next batch from following.
+	unsynced, awaitsSync atomic.Bool
 
-	sent chan []*proposal // has capacity for the batch in flight
+	sent chan sentBatch // has capacity for the batches in flight
 	// stopped is closed when the context stopping ends: raft has stopped, and completes no future.
 	stopped chan struct{}
 	// interrupted is closed and replaced by interrupt, which holds mu.
 	interrupted chan struct{}
+}
+
+// sentBatch is a batch that raft has got.
+type sentBatch struct {
+	proposals []*proposal
+	// applies is how many proposals are applied until the batch ends: its own, and those of the
+	// batches that were in flight before it.
+	applies int
 }
 
 // ownEntries is how many entries the store itself may have in flight beside a batch: ticks and
@@ -90,8 +104,8 @@ type proposalQueue struct {
 const ownEntries = 4
 
 func newProposalQueue(n *node) *proposalQueue {
-	q := &proposalQueue{node: n, sent: make(chan []*proposal, 1), interrupted: make(chan struct{})}
-	// A batch fits into raft's channel together with ownEntries.
+	q := &proposalQueue{node: n, sent: make(chan sentBatch, transport.MaxWindow), interrupted: make(chan struct{})}
+	// The batches in flight fit into raft's channel together with ownEntries.
 	limit := max(n.cfg.MaxAppendEntries-ownEntries, 1)
 	q.waiting = backlog{limit: limit, maxLimit: limit}
 	q.slots.maxCount = int64(n.cfg.QueueDepth)
@@ -139,7 +153,7 @@ func (q *proposalQueue) put(p *proposal) {
 	}
 	p.interrupted = q.interrupted
 	q.waiting.add(p)
-	if !q.inFlight && q.coalescer.enough(q.waiting.len()) {
+	if q.coalescer.enough(q.waiting.len()) {
 		q.sendLocked(true)
 	}
 }
@@ -174,10 +188,13 @@ func (q *proposalQueue) interrupt() {
 	q.interrupted = make(chan struct{})
 }
 
-// sendLocked passes queued proposals to raft, up to a batch. inTime is false if the wait for
-// more has timed out.
+// sendLocked passes queued proposals to raft, up to a batch, unless they must wait for the batches
+// in flight. inTime is false if the wait for more has timed out.
 func (q *proposalQueue) sendLocked(inTime bool) {
 	if q.paused {
+		return
+	}
+	if q.window.InFlight() > 0 && !q.mayFollowLocked() {
 		return
 	}
 	q.coalescer.sent(inTime)
@@ -185,9 +202,12 @@ func (q *proposalQueue) sendLocked(inTime bool) {
 	for q.waiting.len() > 0 {
 		taken := q.waiting.takeBatch()
 		batch := taken[:0]
-		now := time.Now()
 		last := q.raft.LastIndex()
+		if q.window.InFlight() > 0 {
+			last = max(last, q.lastIndex) // raft may not have appended the previous batch yet
+		}
 		clocks := q.work.Read()
+		q.unsynced.Store(true)
 		for _, p := range taken {
 			p.sent = clocks
 			if q.submit(p) {
@@ -195,17 +215,57 @@ func (q *proposalQueue) sendLocked(inTime bool) {
 			}
 		}
 		if len(batch) > 0 {
-			q.inFlight = true
-			q.began = now
+			q.window.Begin()
+			q.inFlight.add(batch)
 			q.lastIndex = last + uint64(len(batch))
-			q.sent <- batch
+			q.sent <- sentBatch{proposals: batch, applies: q.inFlight.proposals}
 			return
 		}
+		q.unsynced.Store(false) // no append follows
 	}
 }
 
-// pause keeps proposals from raft until resume; they queue in order. A batch in flight
-// continues; see appended.
+// mayFollowLocked reports whether the waiting proposals may follow the batches in flight now. If
+// they may not, sendLocked is called again when that can have changed: by next, by synced or by
+// the timer.
+func (q *proposalQueue) mayFollowLocked() bool {
+	if q.window.Full() || q.waiting.len() == 0 || !q.waiting.fitsBeside(q.inFlight) {
+		return false
+	}
+	// Raft would wait for the sync, and commit nothing meanwhile. And if the disk hangs, proposals
+	// can be refused only while they are in the queue. The flag is set first, so that synced sees
+	// it.
+	q.awaitsSync.Store(true)
+	if q.unsynced.Load() {
+		return false
+	}
+	q.awaitsSync.Store(false)
+	pause := q.window.Pause()
+	if pause > 0 {
+		q.late.Reset(pause)
+	}
+	return pause == 0
+}
+
+// synced is called when an append to the log has ended. The caller may be raft's main goroutine,
+// which must not wait for mu.
+func (q *proposalQueue) synced() {
+	q.unsynced.Store(false)
+	awaited := q.awaitsSync.Swap(false)
+	if awaited {
+		q.late.Reset(0)
+	}
+}
+
+// overlaps reports whether several batches may be in flight.
+func (q *proposalQueue) overlaps() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.window.Overlaps()
+}
+
+// pause keeps proposals from raft until resume; they queue in order. The batches in flight
+// continue; see appended.
 func (q *proposalQueue) pause() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -217,16 +277,14 @@ func (q *proposalQueue) resume() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.paused = false
-	if !q.inFlight {
-		q.sendLocked(true)
-	}
+	q.sendLocked(true)
 }
 
-// appended reports whether the batch in flight, if any, is in the log.
+// appended reports whether all batches in flight are in the log.
 func (q *proposalQueue) appended() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return !q.inFlight || q.raft.LastIndex() >= q.lastIndex
+	return q.window.InFlight() == 0 || q.raft.LastIndex() >= q.lastIndex
 }
 
 // isPaused reports whether proposals are kept from raft.
@@ -280,10 +338,11 @@ func (q *proposalQueue) run() {
 		select {
 		case batch := <-q.sent:
 			// The last future nearly always ends last, so this wakes up once.
-			_ = future.AwaitUntil(q.stopped, batch[len(batch)-1].future)
+			last := batch.proposals[len(batch.proposals)-1]
+			err := future.AwaitUntil(q.stopped, last.future)
 			clocks := q.work.Read()
-			q.next(len(batch), clocks.Applied-batch[0].sent.Applied)
-			for _, p := range batch {
+			q.next(batch, clocks, err == nil)
+			for _, p := range batch.proposals {
 				q.end(p, clocks)
 			}
 		case <-q.stopping.Done():
@@ -292,26 +351,35 @@ func (q *proposalQueue) run() {
 	}
 }
 
-// next is called when a batch of size proposals has completed.
-func (q *proposalQueue) next(size int, applyTime time.Duration) {
+// next is called when a batch has completed at the time ended.
+func (q *proposalQueue) next(batch sentBatch, ended timing.Reading, succeeded bool) {
+	sent := batch.proposals[0].sent
+	took := ended.At - sent.At
+	roundTrip := q.acks.MajorityRoundTrip(q.voters(), q.cfg.Heartbeat)
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.inFlight = false
-	q.waiting.applied(size, applyTime)
-	if wait := q.coalescer.completed(size, q.waiting.len(), time.Since(q.began)); wait > 0 {
-		q.late.Reset(wait)
-		return
+	q.window.End()
+	q.inFlight.remove(batch.proposals)
+	q.waiting.applied(batch.applies, ended.Applied-sent.Applied)
+	if succeeded {
+		q.window.Observe(took, roundTrip)
+	}
+	// If batches overlap, the clients that write again need not catch the very next one.
+	if !q.window.Overlaps() && q.window.InFlight() == 0 {
+		wait := q.coalescer.completed(len(batch.proposals), q.waiting.len(), took)
+		if wait > 0 {
+			q.late.Reset(wait)
+			return
+		}
 	}
 	q.sendLocked(true)
 }
 
-// timedOut is called when the wait for more is over.
+// timedOut is called when the timer late has ended a wait.
 func (q *proposalQueue) timedOut() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if !q.inFlight {
-		q.sendLocked(false)
-	}
+	q.sendLocked(false)
 }
 
 // resultOf waits for a proposal and returns its outcome.

@@ -22,7 +22,7 @@ type Stages [numStages]time.Duration
 
 // The stages. The leader measures the first leaderStages, also for a forwarded write.
 const (
-	Queue       = iota // behind the batch in flight
+	Queue       = iota // behind the batches in flight
 	Fsync              // the leader appends to its log
 	Replication        // the rest of the time until a majority has the entry
 	Apply              // for a read: until this node has applied the read index
