@@ -47,6 +47,8 @@ type bubbleWorld struct {
 	running sync.WaitGroup
 	stalls  chan Node
 	sleeps  atomic.Bool
+	// overlapped is set when a leader has sent entries before the response to earlier ones.
+	overlapped atomic.Bool
 
 	mu        sync.Mutex
 	processes map[string]*process
@@ -55,7 +57,6 @@ type bubbleWorld struct {
 
 func newBubbleWorld(t *testing.T, seed uint64, timeline, detail func(string)) *bubbleWorld {
 	t.Helper()
-	latency := pick(rand.New(rand.NewPCG(seed, 1)), time.Millisecond, 5*time.Millisecond, 20*time.Millisecond)
 	w := &bubbleWorld{
 		t:         t,
 		seed:      seed,
@@ -64,7 +65,7 @@ func newBubbleWorld(t *testing.T, seed uint64, timeline, detail func(string)) *b
 		timeline:  timeline,
 		detail:    detail,
 		logLevel:  hclog.Info,
-		net:       &network{latency: latency, healed: make(chan struct{})},
+		net:       newNetwork(seed),
 		stalls:    make(chan Node),
 		processes: map[string]*process{},
 	}
@@ -83,7 +84,7 @@ func newBubbleWorld(t *testing.T, seed uint64, timeline, detail func(string)) *b
 func (w *bubbleWorld) RequiresTokens() bool { return w.seed%2 == 1 }
 
 func (w *bubbleWorld) NewNode(s Settings, founding int) Node {
-	n := &node{Settings: s, world: w, ip: fmt.Sprint("127.0.1.", len(w.nodes)+1), dir: w.newDataDir()}
+	n := &node{Settings: s, world: w, ip: fmt.Sprint(nodeNetwork, len(w.nodes)+1), dir: w.newDataDir()}
 	n.clockError = time.Duration(len(w.nodes)%3-1) * 3 * time.Second
 	if len(w.nodes) < founding {
 		n.expect = founding
@@ -196,6 +197,13 @@ func (p *process) awaitRelease(point string) {
 // copiedLine is in the timeline once for each file that a collection has written.
 const copiedLine = "has copied blobs"
 
+const (
+	// pipelineOverlap is the failpoint before a message that overlaps with an earlier one.
+	pipelineOverlap = "pipeline.overlap"
+	// overlappedLine is in the timeline once if a leader has reached it.
+	overlappedLine = "overlaps its messages"
+)
+
 // Hit implements failpoint.Handler.
 func (w *bubbleWorld) Hit(name string) {
 	if strings.HasSuffix(name, "/"+datadir.LogStateFile) {
@@ -209,6 +217,11 @@ func (w *bubbleWorld) Hit(name string) {
 	switch name {
 	case afterCopies:
 		w.timeline(Line(time.Since(w.begin), "%s %s", p.node.ID(), copiedLine))
+	case pipelineOverlap:
+		before := w.overlapped.Swap(true)
+		if !before {
+			w.timeline(Line(time.Since(w.begin), "%s %s", p.node.ID(), overlappedLine))
+		}
 	case "engine.before-reset": // the rebuilt engine would pass all other checks
 		w.t.Errorf("seed %d: %s rebuilds its engine, which no fault has damaged", w.seed, p.name)
 	}
@@ -282,7 +295,7 @@ func (w *bubbleWorld) delay(name string) time.Duration {
 	case strings.HasPrefix(name, "history.rewrite-"), strings.HasPrefix(name, "collect."):
 		choices = rewriteSteps
 	case name == "apply.before-batch" || name == "raftlog.before-append" || name == raftSync ||
-		strings.HasPrefix(name, "history."):
+		name == pipelineOverlap || strings.HasPrefix(name, "history."):
 		choices = frequentSteps
 	case name == "sweep.before-start":
 		choices = sweepStarts

@@ -20,16 +20,34 @@ import (
 // nodes have one large owner and two small ones. Each node has another address.
 var clientIPs = []string{"127.0.0.1", "127.0.0.1", "127.0.0.1", "127.0.0.2", "127.0.0.3"}
 
+// nodeNetwork begins the address of each node.
+const nodeNetwork = "127.0.1."
+
 // network adds delays and faults to the connections of a bubble. As with TCP, no byte is lost: the
 // receiver gets it late, or the connection breaks.
 type network struct {
 	// latency is the longest time that data takes on a sound link.
 	latency time.Duration
+	// distances, if not empty, puts the nodes into different zones or regions; see distance.
+	distances []time.Duration
 
 	mu     sync.Mutex
 	faults []*linkFault
 	// healed is closed and replaced when a fault ends.
 	healed chan struct{}
+}
+
+// newNetwork returns the network of a run. In half of the runs the nodes are distant, so that their
+// batches and messages overlap. That needs little variation of the latency.
+func newNetwork(seed uint64) *network {
+	const ms = time.Millisecond
+	random := rand.New(rand.NewPCG(seed, 1))
+	n := &network{latency: pick(random, ms, 5*ms, 20*ms), healed: make(chan struct{})}
+	if random.IntN(2) == 0 {
+		n.latency = ms
+		n.distances = pick(random, [][]time.Duration{{5 * ms}, {20 * ms}, {ms, 10 * ms, 30 * ms}}...)
+	}
+	return n
 }
 
 // linkFault applies to the data from one IP address to another; "" stands for every address.
@@ -85,6 +103,16 @@ func ipOf(n Node) string { return n.(*node).ip }
 func hostOf(addr string) string {
 	host, _, _ := strings.Cut(addr, ":")
 	return host
+}
+
+// distance returns the time that data between two addresses takes besides the latency and the
+// faults. Only nodes are distant from each other, and the more remote one decides.
+func (n *network) distance(a, b string) time.Duration {
+	if len(n.distances) == 0 || !strings.HasPrefix(a, nodeNetwork) || !strings.HasPrefix(b, nodeNetwork) {
+		return 0
+	}
+	of := func(ip string) time.Duration { return n.distances[int(ip[len(ip)-1])%len(n.distances)] }
+	return max(of(a), of(b))
 }
 
 func (n *network) add(faults ...*linkFault) (heal func()) {
@@ -148,7 +176,10 @@ type sockets struct {
 }
 
 func (n *network) newSockets(ip string) *sockets {
-	return &sockets{Network: bubble.Network{From: ip}, net: n, open: map[interface{ Close() error }]struct{}{}}
+	distance := func(addr string) time.Duration { return n.distance(ip, hostOf(addr)) }
+	return &sockets{
+		Network: bubble.Network{From: ip, Latency: distance}, net: n, open: map[interface{ Close() error }]struct{}{},
+	}
 }
 
 // closeAll closes every socket as the kernel does when the process ends, and each later one.

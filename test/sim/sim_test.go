@@ -38,7 +38,7 @@ var (
 // failpoints are global, and so that a panic or a hang also has a seed and a timeline.
 func TestSimulation(t *testing.T) {
 	end := time.Now().Add(*runFor)
-	var passed, failed, thinned, copied, interrupted atomic.Int64
+	var passed, failed, thinned, copied, interrupted, overlapped atomic.Int64
 	var wg sync.WaitGroup
 	for range *workers {
 		wg.Go(func() {
@@ -47,6 +47,7 @@ func TestSimulation(t *testing.T) {
 				thinned.Add(int64(strings.Count(timeline, thinnedLine)))
 				copied.Add(int64(strings.Count(timeline, copiedLine)))
 				interrupted.Add(int64(strings.Count(timeline, interruptedLine)))
+				overlapped.Add(int64(strings.Count(timeline, overlappedLine)))
 				if ok {
 					passed.Add(1)
 				} else {
@@ -60,6 +61,10 @@ func TestSimulation(t *testing.T) {
 		passed.Load(), failed.Load(), thinned.Load())
 	t.Logf("collections have written %d files of blobs; crash-collecting has killed %d nodes",
 		copied.Load(), interrupted.Load())
+	t.Logf("messages have overlapped in %d runs", overlapped.Load())
+	if *seed == 0 && passed.Load() >= 40 {
+		require.Positive(t, overlapped.Load(), "the distances of the nodes no longer open a window")
+	}
 }
 
 func runProcess(t *testing.T) (timeline string, passed bool) {
