@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -23,6 +24,8 @@ type delayProxy struct {
 	delay    time.Duration
 	cancel   context.CancelFunc
 	running  sync.WaitGroup
+	// passed counts the bytes of both directions.
+	passed atomic.Int64
 }
 
 func startDelayProxy(listener net.Listener, target string, delay time.Duration) *delayProxy {
@@ -58,17 +61,34 @@ func (p *delayProxy) forward(ctx context.Context, caller net.Conn) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	relay := func(dst, src net.Conn) {
-		copyDelayed(dst, src, p.delay)
-		cancel()
+		defer cancel()
+		alarm, err := newAlarm()
+		if err != nil {
+			return // the caller sees a broken connection
+		}
+		defer alarm.close()
+		copyDelayed(countingWriter{dst, &p.passed}, src, p.delay, alarm.sleepUntil)
 	}
 	p.running.Go(func() { relay(target, caller) })
 	p.running.Go(func() { relay(caller, target) })
 	<-ctx.Done()
 }
 
+// countingWriter adds the written bytes to a counter.
+type countingWriter struct {
+	io.Writer
+	count *atomic.Int64
+}
+
+func (w countingWriter) Write(b []byte) (int, error) {
+	n, err := w.Writer.Write(b)
+	w.count.Add(int64(n))
+	return n, err
+}
+
 // copyDelayed copies src to dst until src ends. It continues to read while earlier data waits, so
 // that the delays do not add up.
-func copyDelayed(dst io.Writer, src io.Reader, delay time.Duration) {
+func copyDelayed(dst io.Writer, src io.Reader, delay time.Duration, sleepUntil func(time.Time)) {
 	type chunk struct {
 		data []byte
 		due  time.Time
@@ -88,7 +108,7 @@ func copyDelayed(dst io.Writer, src io.Reader, delay time.Duration) {
 		}
 	}()
 	for c := range chunks {
-		time.Sleep(time.Until(c.due))
+		sleepUntil(c.due)
 		_, _ = dst.Write(c.data) // the copy in the other direction detects a broken connection
 	}
 }

@@ -29,7 +29,7 @@ func TestDelaysDoNotAddUp(t *testing.T) {
 		}()
 		begin := time.Now()
 		got := arrivals{}
-		copyDelayed(got, src, 20*time.Millisecond)
+		copyDelayed(got, src, 20*time.Millisecond, func(due time.Time) { time.Sleep(time.Until(due)) })
 		require.Equal(t, 20*time.Millisecond, got["a"].Sub(begin))
 		require.Equal(t, 21*time.Millisecond, got["b"].Sub(begin))
 	})

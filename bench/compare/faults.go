@@ -157,12 +157,11 @@ func (in *injector) delayAllSyncs(delay time.Duration) error {
 
 // delaySyncs attaches strace to a member, which then delays the return of each sync.
 func (in *injector) delaySyncs(member int, delay time.Duration) error {
-	const syncs = "fsync,fdatasync,msync"
 	pid := in.system.process(member).PID()
 	trace := filepath.Join(in.dir, fmt.Sprint("strace-", pid))
 	log := trace + ".log"
 	argv := []string{"strace", "-f", "-qq", "-p", strconv.Itoa(pid), "-o", trace, "-e", "signal=none",
-		"-e", "trace=" + syncs, "-e", fmt.Sprintf("inject=%s:delay_exit=%dms", syncs, delay.Milliseconds())}
+		"-e", "trace=" + syncCalls, "-e", fmt.Sprintf("inject=%s:delay_exit=%dms", syncCalls, delay.Milliseconds())}
 	tracer, err := harness.StartProcess(argv, nil, "", log)
 	if err != nil {
 		return err

@@ -1,7 +1,6 @@
 package compare
 
 import (
-	"bytes"
 	"fmt"
 	"io"
 	"slices"
@@ -42,54 +41,23 @@ func printGrowth(w io.Writer, rows []growthRow) {
 	fmt.Fprintln(w)
 }
 
-// The layout of the plot of growth, in pixels. Each panel has a group of bars for each size.
-const (
-	barPanelWidth, barPanelHeight, barPanelsInARow = 280, 190, 3
-	barMargin, barsTop, barsBottom                 = 16, 52, 156
-	legendHeight                                   = 30
-)
-
 // plotGrowth draws each cost against the size of the store, as SVG.
 func plotGrowth(systems []string, megabytes []int, rows []growthRow) []byte {
-	var b bytes.Buffer
-	panelsHeight := len(growthColumns) / barPanelsInARow * barPanelHeight
-	beginPlot(&b, barPanelsInARow*barPanelWidth, panelsHeight+legendHeight, "Costs against the size of the store")
-	for i, column := range growthColumns {
-		x, y := i%barPanelsInARow*barPanelWidth, i/barPanelsInARow*barPanelHeight
-		fmt.Fprintf(&b, `<g transform="translate(%d %d)">`+"\n", x, y)
-		drawBars(&b, column, systems, megabytes, rows)
-		fmt.Fprintln(&b, "</g>")
+	chart := barChart{title: "Costs against the size of the store", panelsInARow: 3, series: systems}
+	for _, size := range megabytes {
+		chart.groups = append(chart.groups, gigabytes(size))
 	}
-	for i, name := range systems {
-		x := barMargin + i*barPanelWidth/2
-		fmt.Fprintf(&b, `<rect x="%d" y="%d" width="12" height="12" fill="%s"/>`, x, panelsHeight+4, colorOf(i))
-		fmt.Fprintf(&b, `<text x="%d" y="%d">%s</text>`+"\n", x+18, panelsHeight+15, name)
+	for _, column := range growthColumns {
+		panel := barPanel{title: column.title}
+		for _, row := range rows {
+			panel.bars = append(panel.bars, bar{
+				group:  slices.Index(megabytes, row.megabytes),
+				series: slices.Index(systems, row.system),
+				value:  column.of(row),
+				label:  fmt.Sprintf(column.format, column.of(row)),
+			})
+		}
+		chart.panels = append(chart.panels, panel)
 	}
-	fmt.Fprintln(&b, "</svg>")
-	return b.Bytes()
-}
-
-// drawBars draws one panel. Each bar has its value, so the panel needs no scale.
-func drawBars(w io.Writer, column growthColumn, systems []string, megabytes []int, rows []growthRow) {
-	fmt.Fprintf(w, `<text x="%d" y="22" font-size="15" font-weight="bold">%s</text>`+"\n", barMargin, column.title)
-	fmt.Fprintf(w, `<path d="M%d %dH%d" stroke="%s"/>`+"\n", barMargin, barsBottom, barPanelWidth-barMargin, ink)
-	groupWidth := (barPanelWidth - 2*barMargin) / len(megabytes)
-	barWidth := (groupWidth - barMargin) / len(systems)
-	for i, size := range megabytes {
-		fmt.Fprintf(w, `<text x="%d" y="%d" text-anchor="middle">%s</text>`+"\n",
-			barMargin+i*groupWidth+groupWidth/2, barsBottom+18, gigabytes(size))
-	}
-	highest := 1e-9 // all values may be 0
-	for _, row := range rows {
-		highest = max(highest, column.of(row))
-	}
-	for _, row := range rows {
-		system := slices.Index(systems, row.system)
-		x := barMargin*3/2 + slices.Index(megabytes, row.megabytes)*groupWidth + system*barWidth
-		height := int((barsBottom - barsTop) * column.of(row) / highest)
-		fmt.Fprintf(w, `<rect x="%d" y="%d" width="%d" height="%d" fill="%s"/>`,
-			x, barsBottom-height, barWidth-2, height, colorOf(system))
-		fmt.Fprintf(w, `<text x="%d" y="%d" font-size="12" text-anchor="middle" fill="%s">`+column.format+"</text>\n",
-			x+barWidth/2-1, barsBottom-height-4, colorOf(system), column.of(row))
-	}
+	return chart.draw()
 }

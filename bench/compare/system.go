@@ -51,6 +51,8 @@ type system interface {
 	process(position int) *harness.Process
 	// startAgain starts a member that has ended.
 	startAgain(position int) error
+	// delayed needs config.roundTrip and config.syncDelay.
+	delayed() ([]delayCount, error)
 	diskUse() int64
 	pids() []int
 	running() error
@@ -105,6 +107,23 @@ func (p *processes) diskUse() (largest int64) {
 	return largest
 }
 
+// delayCount is what has passed the delays of one member since its start.
+type delayCount struct {
+	syncs int
+	bytes int64
+}
+
+func (p *processes) delayed() (counts []delayCount, err error) {
+	for i, proxy := range p.proxies {
+		syncs, err := delayedSyncs(filepath.Dir(p.logs[i]))
+		if err != nil {
+			return nil, fmt.Errorf("counting the syncs of member %d: %w", i+1, err)
+		}
+		counts = append(counts, delayCount{syncs: syncs, bytes: proxy.passed.Load()})
+	}
+	return counts, nil
+}
+
 func (p *processes) stop() {
 	for _, m := range p.list {
 		_ = m.Kill() // nothing of the run is kept
@@ -137,6 +156,9 @@ const firstGroup = 61000
 
 // command returns the command line that runs argv as the member at this position.
 func (c *config) command(position int, argv ...string) []string {
+	if c.syncDelay > 0 {
+		argv = withSlowSyncs(c.syncDelay, argv...)
+	}
 	if !c.ownGroups {
 		return argv
 	}
