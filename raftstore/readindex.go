@@ -31,11 +31,13 @@ import (
 //     read never joins a request in progress, whose index may be older than the last write. It
 //     waits for the next one (readindex.Batcher).
 //
-// A follower asks the leader, which follows the same rules as for a read of its own. Among three
-// voters, the follower's request is the confirmation of rule 2 (indexConfirmedBy). No rule depends
-// on a clock or a lease. It does not matter if the response is delayed, or if the leader is deposed
-// after the confirmation: writes that the index then lacks were committed after the read began, so
-// the read need not see them.
+// A follower asks the leader. Among three voters, its request replaces the confirmation of rule 2
+// (indexConfirmedBy). That confirmation precedes the noting of the index, which is safe because both
+// happen after the read began. Otherwise the leader follows the same rules as for a read of its own.
+//
+// No rule depends on a clock or a lease. It does not matter if the response is delayed, or if the
+// leader is deposed after the confirmation: writes that the index then lacks were committed after
+// the read began, so the read need not see them.
 
 // ReadIndex returns an index at or above every write that was acknowledged anywhere before the
 // call. It does not wait until this node has applied it. It waits at most Config.ElectionWait

@@ -196,7 +196,7 @@ func TestWaitingReadsEndWithoutALeader(t *testing.T) {
 	})
 }
 
-// A read index takes a round trip to the leader, and one from the leader to a majority.
+// A read index can take two round trips: to the leader, and from the leader to a majority.
 func TestADistantLeaderEndsNoWatch(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		l := apitest.NewLocal(t)

@@ -231,7 +231,7 @@ func (t *transport) AppendEntries(
 	return err
 }
 
-// AppendEntriesPipeline turns pipelines off, as Konsul does.
+// AppendEntriesPipeline turns pipelines off, so that every message passes AppendEntries.
 func (*transport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
 	return nil, raft.ErrPipelineReplicationNotSupported
 }

@@ -42,7 +42,7 @@ type ack struct {
 	took time.Duration
 	// timed is false before the first response, and from a choice by Fastest to the next response.
 	timed bool
-	// roundTrip has seen all responses of the follower in this term.
+	// roundTrip is estimated from the heartbeats that the follower has accepted in this term.
 	roundTrip RoundTrip
 }
 
@@ -125,7 +125,7 @@ func (a *Acks) Fastest(self raft.ServerID, voters []raft.ServerID) (first, other
 	return peers[:needed], peers[needed:]
 }
 
-// RoundTrip estimates the round trip to a follower; 0 before its first response.
+// RoundTrip estimates the round trip to a follower; 0 before it has accepted a heartbeat.
 func (a *Acks) RoundTrip(id raft.ServerID) time.Duration {
 	a.mu.Lock()
 	defer a.mu.Unlock()
