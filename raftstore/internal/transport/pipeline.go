@@ -76,7 +76,8 @@ func (p *pipeline) AppendEntries(
 // lastIndex returns the index up to which a follower has the log after it has accepted m.
 func lastIndex(m *raft.AppendEntriesRequest) uint64 { return m.PrevLogEntry + uint64(len(m.Entries)) }
 
-// add records a message as unacknowledged. It continues the previous one.
+// add records a message as unacknowledged. It continues the previous one, unless a later leader has
+// changed the log. Then the transport is Muted, and sends neither of them.
 func (p *pipeline) add(m *raft.AppendEntriesRequest) {
 	if p.window.InFlight() == 0 {
 		p.unacknowledged = *m

@@ -70,6 +70,62 @@ func TestAPipelineWaitsOnlyOnceForConnectionsThatAreLost(t *testing.T) {
 	})
 }
 
+// The leader of term 3 has its entry 2 in flight, when a later leader replaces its log with entries
+// of term 2. Raft may build one more message from that log. The follower refuses it, but would accept
+// its entry as the continuation of the entry in flight.
+func TestAPipelineJoinsNoEntriesOfTwoLogs(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		var mu sync.Mutex
+		terms := []uint64{1} // of the follower's entries
+		n1, r, n2 := pair(t, func(rpc raft.RPC) {
+			time.Sleep(40 * ms)
+			mu.Lock()
+			defer mu.Unlock()
+			m := rpc.Command.(*raft.AppendEntriesRequest)
+			matches := terms[m.PrevLogEntry-1] == m.PrevLogTerm
+			if matches {
+				terms = terms[:m.PrevLogEntry]
+				for _, entry := range m.Entries {
+					terms = append(terms, entry.Term)
+				}
+			}
+			rpc.Respond(&raft.AppendEntriesResponse{Term: 3, Success: matches}, nil)
+		})
+		secondAndThird := func(term uint64) []*raft.Log {
+			return []*raft.Log{{Index: 2, Term: term}, {Index: 3, Term: term}}
+		}
+		own, replaced := secondAndThird(3), secondAndThird(2)
+		r.later.Store(2)
+		require.NoError(t, n1.Log.StoreLogs(own))
+		n1.MaxEntries = 8
+		n1.LastLog = func() (term, index uint64) { return 3, 3 }
+		n1.Acks.received("n2", 3, ack{sent: time.Now().Add(-40 * ms)}) // n2 is distant
+		opened, err := n1.AppendEntriesPipeline("n2", n2.LocalAddr())
+		require.NoError(t, err)
+		defer opened.Close()
+		p := opened.(*pipeline)
+		p.window.Observe(42*ms, 40*ms)
+		p.responses = make(chan raft.AppendFuture, 2) // nobody reads them
+
+		m := raft.AppendEntriesRequest{RPCHeader: header, Term: 3, PrevLogEntry: 1, PrevLogTerm: 1, Entries: own[:1:1]}
+		_, err = p.AppendEntries(&m, nil)
+		require.NoError(t, err)
+		require.Equal(t, 1, p.window.InFlight(), "the test shows nothing")
+		r.later.Add(1)
+		late := m
+		late.PrevLogEntry = 2
+		late.PrevLogTerm = 2
+		late.Entries = replaced[1:]
+		_, err = p.AppendEntries(&late, nil)
+		require.Error(t, err)
+
+		time.Sleep(time.Second)
+		mu.Lock()
+		defer mu.Unlock()
+		require.NotContains(t, terms, uint64(2), "the follower has entries of two logs")
+	})
+}
+
 // The other node is frozen: its kernel accepts the connection, but no handshake follows.
 func TestAClosedTransportDialsNoMore(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {

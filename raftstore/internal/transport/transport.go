@@ -212,8 +212,14 @@ func (t *Transport) Mute(term uint64) {
 	t.streams.dropDialled() // also ends messages in progress
 }
 
-// Muted reports whether Mute has ended this node's leadership of term.
-func (t *Transport) Muted(term uint64) bool { return term <= t.mutedTerm.Load() }
+// Muted reports whether this node sends no more messages as the leader of term: after Mute, or in a
+// later term. In a later term another leader may have changed the log, from which Raft can still
+// build a message of the old one. Raft raises its term before it changes the log. So if Muted is
+// false after a message was built, the message is from the log of its own term.
+func (t *Transport) Muted(term uint64) bool {
+	n := t.node.Load()
+	return term <= t.mutedTerm.Load() || n != nil && term < n.raft.CurrentTerm()
+}
 
 // SameNodeAt is peer.Listener.SameNodeAt: it reports whether another process with this node's id
 // responds at addr.

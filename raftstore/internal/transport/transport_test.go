@@ -23,9 +23,10 @@ type member string
 func (m member) NodeID() string  { return string(m) }
 func (member) ClusterID() string { return "c" }
 
-// fakeRaft is a node of a cluster of n1 and n2, in term 1.
+// fakeRaft is a node of a cluster of n1 and n2, at first in term 1.
 type fakeRaft struct {
 	raft.ConfigurationFuture
+	later  atomic.Uint64 // the number of terms since then
 	state  atomic.Uint32
 	commit atomic.Uint64
 	n2Addr raft.ServerAddress
@@ -33,7 +34,7 @@ type fakeRaft struct {
 }
 
 func (r *fakeRaft) State() raft.RaftState                             { return raft.RaftState(r.state.Load()) }
-func (r *fakeRaft) CurrentTerm() uint64                               { return 1 }
+func (r *fakeRaft) CurrentTerm() uint64                               { return 1 + r.later.Load() }
 func (r *fakeRaft) CommitIndex() uint64                               { return r.commit.Load() }
 func (r *fakeRaft) LeaderWithID() (raft.ServerAddress, raft.ServerID) { return "", "" }
 func (r *fakeRaft) GetConfiguration() raft.ConfigurationFuture        { return r }
