@@ -80,8 +80,8 @@ type proposalQueue struct {
 	paused    bool             // nothing goes to raft, see pause
 	lastIndex uint64           // the newest batch ends at this index, or after it if ownEntries come between
 	late      *time.Timer      // ends the wait for more proposals, or for the turn of the next batch
-	// unsynced is set from the newest batch until this node's next sync ends. awaitsSync is set while
-	// only that keeps the next batch from following.
+	// unsynced is set from the newest batch until this node's next sync ends. awaitsSync is set
+	// while only that keeps the next batch from following.
 	unsynced, awaitsSync atomic.Bool
 
 	sent chan sentBatch // has capacity for the batches in flight

@@ -32,8 +32,9 @@ import (
 //     waits for the next one (readindex.Batcher).
 //
 // A follower asks the leader. Among three voters, its request replaces the confirmation of rule 2
-// (indexConfirmedBy). That confirmation precedes the noting of the index, which is safe because both
-// happen after the read began. Otherwise the leader follows the same rules as for a read of its own.
+// (indexConfirmedBy). That confirmation precedes the noting of the index, which is safe because
+// both happen after the read began. Otherwise the leader follows the same rules as for a read of
+// its own.
 //
 // No rule depends on a clock or a lease. It does not matter if the response is delayed, or if the
 // leader is deposed after the confirmation: writes that the index then lacks were committed after

@@ -71,8 +71,8 @@ func TestAPipelineWaitsOnlyOnceForConnectionsThatAreLost(t *testing.T) {
 }
 
 // The leader of term 3 has its entry 2 in flight, when a later leader replaces its log with entries
-// of term 2. Raft may build one more message from that log. The follower refuses it, but would accept
-// its entry as the continuation of the entry in flight.
+// of term 2. Raft may build one more message from that log. The follower refuses it, but would
+// accept its entry as the continuation of the entry in flight.
 func TestAPipelineJoinsNoEntriesOfTwoLogs(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var mu sync.Mutex

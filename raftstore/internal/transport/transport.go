@@ -218,7 +218,8 @@ func (t *Transport) Mute(term uint64) {
 // false after a message was built, the message is from the log of its own term.
 func (t *Transport) Muted(term uint64) bool {
 	n := t.node.Load()
-	return term <= t.mutedTerm.Load() || n != nil && term < n.raft.CurrentTerm()
+	isPast := n != nil && term < n.raft.CurrentTerm()
+	return isPast || term <= t.mutedTerm.Load()
 }
 
 // SameNodeAt is peer.Listener.SameNodeAt: it reports whether another process with this node's id
