@@ -27,7 +27,7 @@ func (t *Transport) stayConnected(id raft.ServerID, addr raft.ServerAddress) {
 	t.wg.Go(func() {
 		defer t.connected.Delete(id)
 		r := t.node.Load().raft
-		for t.leads(r.CurrentTerm(), id) && !t.Muted(r.CurrentTerm()) && !t.isClosed() {
+		for t.maySend(r.CurrentTerm(), id) && !t.isClosed() {
 			conn, err := t.streams.Dial(peerAt(id, addr), ioTimeout)
 			if err != nil {
 				return // the response to a later heartbeat starts it again

@@ -54,7 +54,7 @@ func (t *Transport) lags(id raft.ServerID) bool {
 }
 
 // AppendEntries implements raft.AppendPipeline. It returns when Raft has another message and the
-// window has room for it, or when nothing is in flight. An error ends the pipeline. Raft ignores
+// window is not full, or when nothing is in flight. An error ends the pipeline. Raft ignores
 // the future, so there is none.
 func (p *pipeline) AppendEntries(
 	m *raft.AppendEntriesRequest, _ *raft.AppendEntriesResponse,
@@ -86,7 +86,7 @@ func (p *pipeline) add(m *raft.AppendEntriesRequest) {
 	p.unacknowledged.Entries = append(p.unacknowledged.Entries, m.Entries...)
 }
 
-// send sends the parts of a message, each as soon as the window has room.
+// send sends the parts of a message, each as soon as the window is not full.
 func (p *pipeline) send(m *raft.AppendEntriesRequest) error {
 	if err := p.t.awaitCommit(p.id, m); err != nil {
 		return err
@@ -116,7 +116,7 @@ func (p *pipeline) send(m *raft.AppendEntriesRequest) error {
 }
 
 // receiveUntilLogExceeds receives responses until the log has an entry after sent and the window
-// has room for it, or until nothing is in flight. Entries that arrive while the window is full then
+// is not full, or until nothing is in flight. Entries that arrive while the window is full then
 // share a message.
 func (p *pipeline) receiveUntilLogExceeds(sent uint64) error {
 	for p.window.InFlight() > 0 {

@@ -105,7 +105,7 @@ func TestAPipelineJoinsNoEntriesOfTwoLogs(t *testing.T) {
 		defer opened.Close()
 		p := opened.(*pipeline)
 		p.window.Observe(42*ms, 40*ms)
-		p.responses = make(chan raft.AppendFuture, 2) // nobody reads them
+		p.responses = make(chan raft.AppendFuture, 2) // the test does not read them
 
 		m := raft.AppendEntriesRequest{RPCHeader: header, Term: 3, PrevLogEntry: 1, PrevLogTerm: 1, Entries: own[:1:1]}
 		_, err = p.AppendEntries(&m, nil)

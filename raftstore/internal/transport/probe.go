@@ -98,7 +98,7 @@ func (t *Transport) pipelineProbes(p probe, next <-chan probe) probe {
 	due := true        // p is not sent yet
 	for p.to == to && t.isDistant(to.ID) {
 		if due && len(inFlight) < MaxWindow {
-			if !t.leads(p.term, to.ID) || t.Muted(p.term) {
+			if !t.maySend(p.term, to.ID) {
 				return p
 			}
 			due = false

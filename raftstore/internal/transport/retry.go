@@ -51,7 +51,7 @@ func (t *Transport) waitUp(id raft.ServerID, term uint64, since time.Time) bool 
 	poll := time.NewTicker(retryPoll)
 	defer poll.Stop()
 	for {
-		if !t.leads(term, id) || t.Muted(term) {
+		if !t.maySend(term, id) {
 			return false
 		}
 		at, moved := t.Acks.lastOrNext(id)

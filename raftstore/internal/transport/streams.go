@@ -139,9 +139,7 @@ type dialled struct {
 func (d *dialled) SetReadDeadline(t time.Time) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.responseDeadline = t.Add(d.sending)
-	d.sending = 0
-	d.SetLimit(d.Received() + maxResponse)
+	d.expectResponseLocked(t.Add(d.sending))
 	return d.Conn.SetReadDeadline(d.responseDeadline)
 }
 
@@ -149,10 +147,15 @@ func (d *dialled) SetReadDeadline(t time.Time) error {
 func (d *dialled) SetDeadline(t time.Time) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.responseDeadline = t
+	d.expectResponseLocked(t)
+	return d.Conn.SetDeadline(t)
+}
+
+// expectResponseLocked gives the next response its own limits in time and in bytes.
+func (d *dialled) expectResponseLocked(deadline time.Time) {
+	d.responseDeadline = deadline
 	d.sending = 0
 	d.SetLimit(d.Received() + maxResponse)
-	return d.Conn.SetDeadline(t)
 }
 
 // Write ends when the other side reads nothing for too long.

@@ -177,6 +177,11 @@ func (t *Transport) leads(term uint64, id raft.ServerID) bool {
 	return false
 }
 
+// maySend reports whether this node may send to the member id as the leader of term.
+func (t *Transport) maySend(term uint64, id raft.ServerID) bool {
+	return t.leads(term, id) && !t.Muted(term)
+}
+
 // responds reports whether a follower has acknowledged a recent heartbeat.
 func (t *Transport) responds(id raft.ServerID) bool {
 	at, ok := t.Acks.Last(id)
