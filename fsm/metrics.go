@@ -44,12 +44,6 @@ func newMetrics(reg prometheus.Registerer, f *FSM) *metrics {
 		Name: "konsul_fsm_watchers", Help: "Subscriptions and blocking reads that are open."},
 		func() float64 { return float64(f.hub.Watchers()) })
 	auto.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "konsul_fsm_published_index", Help: "Newest index that readers of this node see."},
-		func() float64 { return float64(f.db.Published()) })
-	auto.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "konsul_fsm_last_snapshot_index", Help: "Index of the newest durable snapshot; 0 if none is known."},
-		func() float64 { return float64(f.SnapshotIndex()) })
-	auto.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "konsul_fsm_last_snapshot_age_seconds", Help: "Age of the newest durable snapshot; -1 if not known."},
 		f.snapshotAge)
 	return m

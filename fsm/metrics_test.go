@@ -46,7 +46,7 @@ func TestMetrics(t *testing.T) {
 	}
 	for name, want := range map[string]float64{
 		"applied_total": 2, "apply_batch_size": 2, "apply_duration_seconds": 2, "events_total": 2,
-		"watchers": 1, "published_index": 3, "last_snapshot_index": 3,
+		"watchers":                  1,
 		"snapshot_duration_seconds": 1, "snapshot_size_bytes": float64(sink.Len()),
 	} {
 		if got[name] != want {

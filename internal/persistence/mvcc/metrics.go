@@ -122,8 +122,6 @@ func gauges(db *DB) []prometheus.Collector {
 				}
 				return 0
 			}),
-		gauge("konsul_persistence_published_index", "Newest index that readers see.",
-			func() float64 { return float64(db.Published()) }),
 		gauge("konsul_persistence_durable_index", "Everything up to this index survives a power cut without the log.",
 			func() float64 { return float64(db.DurableIndex()) }),
 		gauge("konsul_persistence_floor_index",
