@@ -81,29 +81,30 @@ func (h *History) hasBecomeNoise(c *changelog.Change) bool {
 	return c.Evidence != nil && h.noise.IsNoise(userKey(c.Key), c.Evidence)
 }
 
-// busyRunsPath returns the file that keeps the noise hidden across a restart; "" if there is none.
-func (h *History) busyRunsPath() string {
+// busyStreaksPath returns the file that keeps the noise hidden across a restart; "" if there is
+// none.
+func (h *History) busyStreaksPath() string {
 	if h.opts.Root == "" || h.opts.Off {
 		return ""
 	}
 	return filepath.Join(h.opts.Root, Dir, "busy")
 }
 
-func (h *History) loadBusyRuns() {
-	saved, err := h.keys.ReadFile(h.busyRunsPath())
+func (h *History) loadBusyStreaks() {
+	saved, err := h.keys.ReadFile(h.busyStreaksPath())
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		h.log.Info("cannot read which keys were busy, so the log may show some of their changes", "error", err)
 	}
 	h.noise = noise.Load(saved, h.engine.Published())
 }
 
-// saveBusyRuns does not sync the file, because its loss only makes some noise count as quiet.
-func (h *History) saveBusyRuns() {
+// saveBusyStreaks does not sync the file, because its loss only makes some noise count as quiet.
+func (h *History) saveBusyStreaks() {
 	saved := h.noise.Save()
-	if saved == nil || h.busyRunsPath() == "" {
+	if saved == nil || h.busyStreaksPath() == "" {
 		return
 	}
-	if err := h.keys.WriteFile(h.busyRunsPath(), saved); err != nil {
+	if err := h.keys.WriteFile(h.busyStreaksPath(), saved); err != nil {
 		h.log.Debug("cannot save which keys are busy; the next checkpoint tries again", "error", err)
 	}
 }

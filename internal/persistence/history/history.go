@@ -118,7 +118,7 @@ func Open(closing context.Context, engine Storage, o Options) (_ *History, err e
 			return nil, fmt.Errorf("opening the history: %w", err)
 		}
 	}
-	h.loadBusyRuns()
+	h.loadBusyStreaks()
 	h.recorder.init(h)
 	h.continueAfter(o.Start, engine.Published())
 	h.recorder.running.Go(h.recorder.run)
@@ -128,7 +128,7 @@ func Open(closing context.Context, engine Storage, o Options) (_ *History, err e
 // Close closes the files. The context of Open must have ended.
 func (h *History) Close() {
 	h.recorder.running.Wait()
-	h.saveBusyRuns()
+	h.saveBusyStreaks()
 	for _, l := range h.logs() {
 		if err := l.Close(); err != nil {
 			h.log.Warn("cannot close a file of the history; the next start completes it", "error", err)
@@ -147,7 +147,7 @@ func (h *History) Sync(ctx context.Context, index uint64) error {
 			h.log.Warn("cannot sync the history, so a crash would leave a gap in it", "error", err)
 		}
 	}
-	h.saveBusyRuns()
+	h.saveBusyStreaks()
 	return nil
 }
 

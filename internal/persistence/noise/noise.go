@@ -1,9 +1,9 @@
 // Package noise tells the repeated writes of programs from the changes that people look for. The
 // log hides noise, and a full history removes it first. DESIGN.md has the reasons for the rules.
 //
-// A write is noise if it changes nothing, or if it is part of a busy run: its author keeps changing
-// the key or its folder. But a write that replaces a quiet value is never noise, unless the same
-// author wrote that value within the last hour.
+// A write is noise if it changes nothing, or if it is part of a busy streak: its author keeps
+// changing the key or its folder. But a write that replaces a quiet value is never noise, unless
+// the same author wrote that value within the last hour.
 package noise
 
 import (
@@ -38,15 +38,15 @@ type Verdict struct {
 	Evidence []byte
 }
 
-// Detector finds the noise among the changes of a node. Its memory is bounded, and a run that it
+// Detector finds the noise among the changes of a node. Its memory is bounded, and a streak that it
 // forgets counts as quiet. Any goroutine may call its methods.
 type Detector struct {
 	mu sync.RWMutex
 	// seed is secret, so that no client can choose a name with the hash of another's.
 	seed uint64
-	// counting has the runs that are not busy, and busy the others.
+	// counting has the streaks that are not busy, and busy the others.
 	counting recent[tally]
-	busy     busyRuns
+	busy     busyStreaks
 	// rewritten has the keys whose last write changed nothing. Those whose value has another author
 	// are in adopted, so that no token can push them out with its own keys.
 	rewritten, adopted recent[unchangedWrite]
@@ -114,7 +114,7 @@ func (d *Detector) endsLastingValue(key []byte, own, replaced write) bool {
 }
 
 // IsNoise reports whether a change with this Verdict.Evidence has turned out to be noise. The first
-// changes of a busy run look like any other when they are written.
+// changes of a busy streak look like any other when they are written.
 func (d *Detector) IsNoise(key, stored []byte) bool {
 	e, valid := decodeEvidence(stored)
 	d.mu.RLock()
@@ -122,7 +122,7 @@ func (d *Detector) IsNoise(key, stored []byte) bool {
 	return valid && d.isProven(key, e)
 }
 
-// WasBusy reports whether a busy run has written a record. It is for writes that are older than
+// WasBusy reports whether a busy streak has written a record. It is for writes that are older than
 // the history, and so have no Verdict.
 func (d *Detector) WasBusy(key []byte, kv *record.KV) bool {
 	d.mu.RLock()
@@ -131,7 +131,7 @@ func (d *Detector) WasBusy(key []byte, kv *record.KV) bool {
 }
 
 func (d *Detector) isProven(key []byte, e evidence) bool {
-	own := busyFolder // an expiry needs no run of its own
+	own := busyFolder // an expiry needs no streak of its own
 	if e.own.index > 0 {
 		own = d.scopeOf(key, e.own)
 	}

@@ -244,12 +244,12 @@ func TestAQueueHidesNoSettingOfTheSameAuthor(t *testing.T) {
 	require.Equal(t, 5, s.quiet())
 }
 
-func TestAFullTableKeepsTheRunsThatContinue(t *testing.T) {
-	var b busyRuns
-	b.add(run{Series: 0, From: 1, To: 10 * maxBusyRuns})
-	for i := range uint64(2 * maxBusyRuns) {
-		b.add(run{Series: i + 1, From: i, To: i})
+func TestAFullTableKeepsTheStreaksThatContinue(t *testing.T) {
+	var b busyStreaks
+	b.add(streak{Series: 0, From: 1, To: 10 * maxBusyStreaks})
+	for i := range uint64(2 * maxBusyStreaks) {
+		b.add(streak{Series: i + 1, From: i, To: i})
 	}
-	require.LessOrEqual(t, len(b.all()), maxBusyRuns)
+	require.LessOrEqual(t, len(b.all()), maxBusyStreaks)
 	require.Len(t, b.bySeries[0], 1)
 }

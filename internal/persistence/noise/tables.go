@@ -10,8 +10,8 @@ import (
 const (
 	// maxRecent bounds one of the two generations of a recent.
 	maxRecent = 50_000
-	// maxBusyRuns bounds busyRuns, and so the result of Save to 1 MiB.
-	maxBusyRuns = 32_000
+	// maxBusyStreaks bounds busyStreaks, and so the result of Save to 1 MiB.
+	maxBusyStreaks = 32_000
 )
 
 // recent is a map that forgets. When the young generation is full, it replaces the old one.
@@ -32,53 +32,53 @@ func (m *recent[T]) put(id uint64, value T) {
 	m.young[id] = value
 }
 
-// busyRuns has the busy runs, including those that have ended.
-type busyRuns struct {
-	bySeries map[uint64][]run // sorted by From
+// busyStreaks has the busy streaks, including those that have ended.
+type busyStreaks struct {
+	bySeries map[uint64][]streak // sorted by From
 	count    int
 }
 
-func compareFrom(r run, index uint64) int { return cmp.Compare(r.From, index) }
+func compareFrom(s streak, index uint64) int { return cmp.Compare(s.From, index) }
 
-// find examines the last run of each series that begins up to an index, and returns one that
+// find examines the last streak of each series that begins up to an index, and returns one that
 // matches; nil if none does. The result is valid until the next add.
-func (b *busyRuns) find(series []uint64, index uint64, matches func(*run) bool) *run {
+func (b *busyStreaks) find(series []uint64, index uint64, matches func(*streak) bool) *streak {
 	for _, id := range series {
-		runs := b.bySeries[id]
-		later, _ := slices.BinarySearchFunc(runs, index+1, compareFrom)
-		if later > 0 && matches(&runs[later-1]) {
-			return &runs[later-1]
+		streaks := b.bySeries[id]
+		later, _ := slices.BinarySearchFunc(streaks, index+1, compareFrom)
+		if later > 0 && matches(&streaks[later-1]) {
+			return &streaks[later-1]
 		}
 	}
 	return nil
 }
 
-// add adds a run unless it is known. A full table forgets the half that has ended first.
-func (b *busyRuns) add(r run) {
-	if b.bySeries == nil || b.count >= maxBusyRuns {
+// add adds a streak unless it is known. A full table forgets the half that has ended first.
+func (b *busyStreaks) add(s streak) {
+	if b.bySeries == nil || b.count >= maxBusyStreaks {
 		all := b.all()
-		*b = busyRuns{bySeries: map[uint64][]run{}}
+		*b = busyStreaks{bySeries: map[uint64][]streak{}}
 		for _, kept := range all[len(all)/2:] {
 			b.add(kept)
 		}
 	}
-	at, known := slices.BinarySearchFunc(b.bySeries[r.Series], r.From, compareFrom)
+	at, known := slices.BinarySearchFunc(b.bySeries[s.Series], s.From, compareFrom)
 	if !known {
-		b.bySeries[r.Series] = slices.Insert(b.bySeries[r.Series], at, r)
+		b.bySeries[s.Series] = slices.Insert(b.bySeries[s.Series], at, s)
 		b.count++
 	}
 }
 
-// all returns the runs in the order of their last changes.
-func (b *busyRuns) all() (all []run) {
-	for _, runs := range b.bySeries {
-		all = append(all, runs...)
+// all returns the streaks in the order of their last changes.
+func (b *busyStreaks) all() (all []streak) {
+	for _, streaks := range b.bySeries {
+		all = append(all, streaks...)
 	}
-	slices.SortFunc(all, func(a, b run) int { return cmp.Compare(a.To, b.To) })
+	slices.SortFunc(all, func(a, b streak) int { return cmp.Compare(a.To, b.To) })
 	return all
 }
 
-// Save returns the busy runs for Load; nil if there are none. They have hashes instead of names.
+// Save returns the busy streaks for Load; nil if there are none. They have hashes instead of names.
 func (d *Detector) Save() []byte {
 	d.mu.RLock()
 	defer d.mu.RUnlock()
@@ -86,11 +86,11 @@ func (d *Detector) Save() []byte {
 		return nil
 	}
 	saved := binary.BigEndian.AppendUint64(nil, d.seed)
-	saved, _ = binary.Append(saved, binary.BigEndian, d.busy.all()) // runs have a fixed size
+	saved, _ = binary.Append(saved, binary.BigEndian, d.busy.all()) // streaks have a fixed size
 	return saved
 }
 
-// Load returns a Detector with the busy runs in a result of Save, which may be nil. start is the
+// Load returns a Detector with the busy streaks in a result of Save, which may be nil. start is the
 // last index that the node has applied before.
 func Load(saved []byte, start uint64) *Detector {
 	d := &Detector{seed: rand.Uint64(), start: start}
@@ -98,10 +98,10 @@ func Load(saved []byte, start uint64) *Detector {
 	if err != nil {
 		return d
 	}
-	runs := make([]run, len(saved[n:])/binary.Size(run{}))
-	_, _ = binary.Decode(saved[n:], binary.BigEndian, runs) // the length fits
-	for _, r := range runs {
-		d.busy.add(r)
+	streaks := make([]streak, len(saved[n:])/binary.Size(streak{}))
+	_, _ = binary.Decode(saved[n:], binary.BigEndian, streaks) // the length fits
+	for _, s := range streaks {
+		d.busy.add(s)
 	}
 	return d
 }

@@ -114,8 +114,8 @@ func hash(seed uint64, data []byte) uint64 {
 	return digest.Sum64()
 }
 
-// evidence has the writes that must be in busy runs for a change to be noise: its own, and that of
-// the value that it replaces. Either is zero if it needs no proof.
+// evidence has the writes that must be in busy streaks for a change to be noise: its own, and that
+// of the value that it replaces. Either is zero if it needs no proof.
 type evidence struct{ own, replaced write }
 
 func (e evidence) encode() (b []byte) {

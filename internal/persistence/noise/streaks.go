@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// A series is one author's changes of a key, or its similar changes in a folder. A run is a part of
-// a series without a pause. This file counts runs, and decides when they become busy.
+// A series is one author's changes of a key, or its similar changes in a folder. A streak is a part
+// of a series without a pause. This file counts streaks, and decides when they become busy.
 
 const (
 	// hourly and daily are the periods of common jobs, with some slack.
@@ -17,15 +17,15 @@ const (
 	settledAge = time.Hour
 )
 
-// rule says when a run becomes busy. It then stays busy until it ends.
+// rule says when a streak becomes busy. It then stays busy until it ends.
 type rule struct {
 	// changes is how many entries it takes. In a folder, only those with a new name count.
 	changes float32
 	// perHour is how many of them count in one hour; 0 = all.
 	perHour float32
-	// pause ends the run.
+	// pause ends the streak.
 	pause time.Duration
-	// pace is the longest average time between the changes. A slower run starts again.
+	// pace is the longest average time between the changes. A slower streak starts again.
 	pace time.Duration
 }
 
@@ -62,34 +62,35 @@ func (w write) ruleForFolders() rule {
 	return folderRule
 }
 
-// run is the range of a run. The fields are stored.
-type run struct {
+// streak says where a streak begins and ends. The fields are stored.
+type streak struct {
 	Series uint64
 	// From and To are the indexes of its first and last change, and Time the time of the last.
 	From, To uint64
 	Time     int64
 }
 
-// continuesWith reports whether a write of the series belongs to the run. After a crash, it may be
-// one that the run has already.
-func (r *run) continuesWith(w write, pause time.Duration) bool {
-	return r.From <= w.index && (w.index <= r.To || between(r.Time, w.time) < pause)
+// continuesWith reports whether a write of the series belongs to the streak. After a crash, it may
+// be one that the streak has already.
+func (s *streak) continuesWith(w write, pause time.Duration) bool {
+	return s.From <= w.index && (w.index <= s.To || between(s.Time, w.time) < pause)
 }
 
-func (r *run) extend(w write) {
-	if w.index > r.To {
-		r.To, r.Time = w.index, w.time
+func (s *streak) extend(w write) {
+	if w.index > s.To {
+		s.To, s.Time = w.index, w.time
 	}
 }
 
 // between returns the distance of two times, also if the clock has stepped back.
 func between(a, b int64) time.Duration { return (time.Duration(b-a) * time.Microsecond).Abs() }
 
-// tally is a run that is not busy.
+// tally is a streak that is not busy.
 type tally struct {
-	run
+	streak
 	changes float32
-	// deadline is the time at which the run is too slow. Each change moves it by the rule's pace.
+	// deadline is the time at which the streak is too slow. Each change moves it by the rule's
+	// pace.
 	deadline int64
 	// inHour counts the changes since the time hour.
 	hour   int64
@@ -97,19 +98,19 @@ type tally struct {
 	// message is a hash of the last counted message, and counted the index of its entry.
 	message uint32
 	counted uint64
-	// deletions counts the entries that have soon deleted one of the run's keys. firstDeletion and
-	// lastDeletion are their indexes.
+	// deletions counts the entries that have soon deleted one of the streak's keys. firstDeletion
+	// and lastDeletion are their indexes.
 	deletions                   float32
 	firstDeletion, lastDeletion uint64
 }
 
-// count adds a write to its runs.
+// count adds a write to its streaks.
 func (d *Detector) count(key []byte, w, replaced write, message string) {
 	s := d.seriesOf(key, w)
 	forKey := w.ruleForKey(replaced)
 	forFolders := w.ruleForFolders()
-	ofKey := d.busy.find([]uint64{s.key}, w.index, func(r *run) bool { return r.continuesWith(w, forKey.pause) })
-	ofFolder := d.busy.find(s.folders(), w.index, func(r *run) bool { return r.continuesWith(w, forFolders.pause) })
+	ofKey := d.busy.find([]uint64{s.key}, w.index, func(b *streak) bool { return b.continuesWith(w, forKey.pause) })
+	ofFolder := d.busy.find(s.folders(), w.index, func(b *streak) bool { return b.continuesWith(w, forFolders.pause) })
 	if ofKey != nil {
 		ofKey.extend(w)
 	}
@@ -117,7 +118,7 @@ func (d *Detector) count(key []byte, w, replaced write, message string) {
 		ofFolder.extend(w)
 	}
 	if ofKey != nil || ofFolder != nil {
-		return // the items of a queue would push all other runs out of the table
+		return // the items of a queue would push all other streaks out of the table
 	}
 	d.countIn(s.key, forKey, w, message, true)
 	// A folder counts the names directly in it. So jobs/ becomes busy with jobs/a/state,
@@ -128,13 +129,13 @@ func (d *Detector) count(key []byte, w, replaced write, message string) {
 	}
 }
 
-// countIn extends the run of a series, and counts the write if counts is set. It reports whether
+// countIn extends the streak of a series, and counts the write if counts is set. It reports whether
 // the series was idle before.
 func (d *Detector) countIn(id uint64, r rule, w write, message string, counts bool) (wasIdle bool) {
 	t, found := d.counting.get(id)
 	wasIdle = !found || !t.continuesWith(w, hourly)
 	if !found || !t.continuesWith(w, r.pause) || w.time > t.deadline {
-		t = tally{run: run{Series: id, From: w.index}, deadline: w.time + r.pause.Microseconds()}
+		t = tally{streak: streak{Series: id, From: w.index}, deadline: w.time + r.pause.Microseconds()}
 	}
 	t.extend(w)
 	if counts && w.index > t.counted {
@@ -142,7 +143,7 @@ func (d *Detector) countIn(id uint64, r rule, w write, message string, counts bo
 	}
 	d.counting.put(id, t)
 	if t.changes >= r.changes {
-		d.busy.add(t.run)
+		d.busy.add(t.streak)
 	}
 	return wasIdle
 }
@@ -185,19 +186,20 @@ func (d *Detector) countDeletion(key []byte, item, deletion write) {
 			d.counting.put(id, t)
 			isQueue := item.author == deletion.author || t.To > t.firstDeletion
 			if isQueue && min(t.changes, t.deletions) >= queueRule.changes {
-				d.busy.add(t.run)
+				d.busy.add(t.streak)
 			}
 		}
 	}
 }
 
-// isStillBusy reports whether an old write is part of a folder's busy run that continues at a time.
+// isStillBusy reports whether an old write is part of a folder's busy streak that continues at a
+// time.
 func (d *Detector) isStillBusy(key []byte, old write, now int64) bool {
 	s := d.seriesOf(key, old)
-	return d.busy.find(s.folders(), old.index, func(r *run) bool { return between(r.Time, now) < daily }) != nil
+	return d.busy.find(s.folders(), old.index, func(b *streak) bool { return between(b.Time, now) < daily }) != nil
 }
 
-// scope says what a busy run covers.
+// scope says what a busy streak covers.
 type scope uint8
 
 const (
@@ -205,10 +207,10 @@ const (
 	busyFolder
 )
 
-// scopeOf returns the scopes of the busy runs that have a counted write; 0 if there are none.
+// scopeOf returns the scopes of the busy streaks that have a counted write; 0 if there are none.
 func (d *Detector) scopeOf(key []byte, w write) (found scope) {
 	s := d.seriesOf(key, w)
-	hasWrite := func(r *run) bool { return w.index <= r.To }
+	hasWrite := func(b *streak) bool { return w.index <= b.To }
 	if d.busy.find([]uint64{s.key}, w.index, hasWrite) != nil {
 		found |= busyKey
 	}
