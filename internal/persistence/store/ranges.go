@@ -106,7 +106,7 @@ func (d *Dir) changeRanges(change func(list []rangeTombstone) []rangeTombstone) 
 }
 
 // addRanges adds the range tombstones of an entry. The caller has written the entry's other
-// changes and updated the gaps, and publishes the entry afterwards.
+// changes and updated the empty ranges, and publishes the entry afterwards.
 func (d *Dir) addRanges(index uint64, prefixes [][]byte) {
 	d.changeRanges(func(list []rangeTombstone) []rangeTombstone {
 		for _, prefix := range prefixes {

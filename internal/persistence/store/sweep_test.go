@@ -52,30 +52,30 @@ func TestTombstonesAreWrittenAgain(t *testing.T) {
 }
 
 // A sweeper that is awake does not wait for the end of the commit that adds a range tombstone. Here
-// the commit also writes a key into a gap, and the sweeper must count that key.
+// the commit also writes a key into an empty range, and the sweeper must count that key.
 func TestTheSweeperCountsTheKeysOfAnUnfinishedCommit(t *testing.T) {
 	t.Parallel()
 	s := openTest(t, Options{InMemory: true, Badger: small, NoSweeper: true})
 	value := string(keys.EmptyRecord())
 	put(t, s, 1, "kv:a/1", value, "kv:a/2", value, "kv:b", value, "kv:c", value)
-	deleteRange(t, s, 2, "a/") // leaves a gap
+	deleteRange(t, s, 2, "a/") // leaves an empty range
 	writes, effects := write(t, s, 3, "kv:a/2", value)
 	effects.Ranges, effects.RangeAt = [][]byte{nil}, 4
 
-	// A reader of the gaps stops the commit before it updates them. Afterwards the sweeper runs,
+	// A reader of the ranges stops the commit before it updates them. Afterwards the sweeper runs,
 	// before the commit publishes.
-	gapsMu := &s.Live().gaps.mu
-	gapsMu.RLock()
-	resume := sync.OnceFunc(gapsMu.RUnlock)
+	emptyMu := &s.Live().empty.mu
+	emptyMu.RLock()
+	resume := sync.OnceFunc(emptyMu.RUnlock)
 	defer resume()
 	committed := make(chan error, 1)
 	go func() {
 		s.Live().Finish(writes, effects)
 		committed <- s.Sweep()
 	}()
-	testkit.Until(t, "a commit that waits for the gaps", func() bool { return hasWriter(gapsMu) })
+	testkit.Until(t, "a commit that waits for the empty ranges", func() bool { return hasWriter(emptyMu) })
 	if s.Live().ranges.Load().anyBetween(3, 4) {
-		t.Error("the sweeper can find the range tombstone while the gap still covers a/2")
+		t.Error("the sweeper can find the range tombstone while the empty range still covers a/2")
 	}
 	resume()
 	if err := <-committed; err != nil {

@@ -16,9 +16,9 @@ import (
 
 func queueKey(i int) string { return fmt.Sprintf("%squeue/%06d", keys.KVPrefix, i) }
 
-// Readers at any index see every key that exists, whatever gaps other scans have added: a
+// Readers at any index see every key that exists, whatever empty ranges scans have added: a
 // scan returns what the files have.
-func TestGapsHideNothing(t *testing.T) {
+func TestEmptyRangesHideNothing(t *testing.T) {
 	testkit.Long(t)
 	t.Parallel()
 	const keys = 1500
