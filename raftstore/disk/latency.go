@@ -25,7 +25,7 @@ type Latency struct {
 	mu        sync.Mutex
 	recent    [slowCount]time.Duration
 	ended     time.Time // of the newest append
-	slowSince time.Time // the start of the current run of slow appends
+	slowSince time.Time // the start of the current series of slow appends
 }
 
 // Observe records an append that has just ended.

@@ -2,7 +2,6 @@ package history
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,7 +13,7 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
-// Commit has the changes of a run of entries.
+// Commit has the changes of consecutive entries.
 type Commit struct {
 	// Writes are in order of index, then key.
 	Writes []Write
@@ -151,9 +150,12 @@ func (s *changeSource) add(w *Write) error {
 	if w.Index <= s.after || s.h.logOf(w.Key) != s.log {
 		return nil
 	}
-	before, beforeErr := s.complete(w.Key, w.Before, w.Index-1)
-	after, afterErr := s.complete(w.Key, w.After, w.Index)
-	if err := cmp.Or(beforeErr, afterErr); err != nil {
+	before, err := s.complete(w.Key, w.Before, w.Index-1)
+	if err != nil {
+		return err
+	}
+	after, err := s.complete(w.Key, w.After, w.Index)
+	if err != nil {
 		return err
 	}
 	c := changelog.Change{Key: w.Key, Before: before, After: after}

@@ -19,17 +19,17 @@ type annotated struct {
 	author string
 }
 
-// applyAnnotated applies entries in runs of a size.
+// applyAnnotated applies entries in Updates of a size.
 func applyAnnotated(t *testing.T, db *DB, entries []annotated, size int) {
 	t.Helper()
-	for run := range slices.Chunk(entries, size) {
-		u := db.NewUpdate(run[0].index)
-		for _, e := range run {
+	for part := range slices.Chunk(entries, size) {
+		u := db.NewUpdate(part[0].index)
+		for _, e := range part {
 			tx := u.At(e.index)
 			tx.Set([]byte("kv:a"), keys.EmptyRecord())
 			require.NoError(t, tx.Annotate(&record.Annotation{Time: e.micros, Author: e.author}))
 		}
-		_, err := u.Commit(run[len(run)-1].index)
+		_, err := u.Commit(part[len(part)-1].index)
 		require.NoError(t, err)
 	}
 }
@@ -88,7 +88,7 @@ func TestATimeSelectsTheNewestIndexThatIsNotLater(t *testing.T) {
 	}
 }
 
-func TestAnnotationsDoNotDependOnRuns(t *testing.T) {
+func TestAnnotationsDoNotDependOnTheSizeOfUpdates(t *testing.T) {
 	entries := randomAnnotations(1)
 	single, batched := openTest(t, Options{InMemory: true}), openTest(t, Options{InMemory: true})
 	applyAnnotated(t, single, entries, 1)

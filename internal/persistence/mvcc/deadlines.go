@@ -61,7 +61,7 @@ func (t *Tx) Due(q keys.DueQueue, from, to int64, limit int) ([]Due, error) {
 		due = append(due, Due{deadline, bytes.Clone(subject)})
 		return nil
 	}
-	// own adds this run's writes up to key, and reports whether it wrote key itself.
+	// own adds this Update's writes up to key, and reports whether it wrote key itself.
 	own := func(key []byte) (bool, error) {
 		for len(overlay) > 0 && (key == nil || bytes.Compare(overlay[0].key, key) <= 0) {
 			c := overlay[0]
@@ -90,7 +90,7 @@ func (t *Tx) Due(q keys.DueQueue, from, to int64, limit int) ([]Due, error) {
 	if err := endScan(err); err != nil {
 		return nil, err
 	}
-	_, err = own(nil) // this run's writes after the store's last entry
+	_, err = own(nil) // this Update's writes after the store's last entry
 	return due, endScan(err)
 }
 

@@ -34,7 +34,7 @@ func openView(t *testing.T, db *DB) *View {
 	return v
 }
 
-// Within a run of entries the index of deadlines reads the same as when the
+// Within one Update the index of deadlines reads the same as when the
 // entries are applied one by one, for any interval.
 func TestDue(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))

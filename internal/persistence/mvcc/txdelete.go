@@ -18,7 +18,7 @@ type prefixes struct {
 	gone [][]byte
 	// set are the cells that the entry has written a value to.
 	set []*cell
-	// before are the cells that earlier entries of the run wrote, in byte order.
+	// before are the cells that earlier entries of the Update wrote, in byte order.
 	before []*cell
 	listed bool // before is complete
 }
@@ -28,7 +28,7 @@ func (p *prefixes) reset() {
 	*p = prefixes{set: p.set[:0]}
 }
 
-// earlier lists the cells under a stored prefix that earlier entries of the run wrote, in order.
+// earlier lists the cells under a stored prefix that earlier entries of the Update wrote, in order.
 func (t *Tx) earlier(prefix []byte) []*cell {
 	p := &t.prefixes
 	if !p.listed {
@@ -80,7 +80,7 @@ const (
 
 // DeleteRange removes every user's key with prefix, however many there are, and with them their
 // entries in the index of deadlines and the holds of sessions. Its time and memory are bounded.
-// The entry may have to be the last of its run: see Update.Full.
+// The entry may have to be the last of its Update: see Update.Full.
 func (t *Tx) DeleteRange(prefix []byte) error {
 	if t.u.err != nil {
 		return t.u.err
@@ -143,7 +143,7 @@ func (t *Tx) listIfFew(prefix []byte) (few []keys.Refs, all bool, err error) {
 	}()
 	most := cmp.Or(t.u.db.opts.RangeAfter, defaultRangeAfter)
 	all, err = t.u.disk.WalkFew(prefix, most, rangeAfterBytes, func(item store.Item) error {
-		if t.changedInRun(t.u.cell(item.Key())) || t.hides(item.Key()) {
+		if t.changedInUpdate(t.u.cell(item.Key())) || t.hides(item.Key()) {
 			return nil
 		}
 		return item.Record(func(value []byte) error {

@@ -32,7 +32,7 @@ var algorithms = []string{
 // uniqueClaims differ between the JWTs of one caller.
 var uniqueClaims = []string{"exp", "nbf", "iat", "jti", "auth_time", "nonce", "at_hash", "c_hash"}
 
-// tracedClaims identify a JWT, and the pod or the run that it was issued to. Other claims stay out
+// tracedClaims identify a JWT, and the pod or the job that it was issued to. Other claims stay out
 // of the audit log, because they may be personal or secret.
 var tracedClaims = []string{
 	"jti", "exp",

@@ -48,33 +48,33 @@ func (s lazyLog) GetLog(index uint64, into *raft.Log) error {
 	return nil
 }
 
-// Loaded yields the entries that raft read, complete, in runs of at most limit bytes; a larger
-// entry is a run of its own. It stops at an error: the data is gone, or the index now has another
+// Loaded yields the entries that raft read, complete, in parts of at most limit bytes; a larger
+// entry is a part of its own. It stops at an error: the data is gone, or the index now has another
 // entry.
 func (s *Log) Loaded(entries []*raft.Log, limit int) iter.Seq2[[]*raft.Log, error] {
 	return func(yield func([]*raft.Log, error) bool) {
-		run := make([]*raft.Log, 0, len(entries))
+		part := make([]*raft.Log, 0, len(entries))
 		size := 0
 		for i, e := range entries {
 			l, err := s.load(e)
 			if err != nil {
-				if len(run) == 0 || yield(run, nil) {
+				if len(part) == 0 || yield(part, nil) {
 					yield(nil, err)
 				}
 				return
 			}
 			if size > 0 && size+Cost(l) > limit {
-				if !yield(run, nil) {
+				if !yield(part, nil) {
 					return
 				}
-				run = make([]*raft.Log, 0, len(entries)-i)
+				part = make([]*raft.Log, 0, len(entries)-i)
 				size = 0
 			}
-			run = append(run, l)
+			part = append(part, l)
 			size = size + Cost(l)
 		}
-		if len(run) > 0 {
-			yield(run, nil)
+		if len(part) > 0 {
+			yield(part, nil)
 		}
 	}
 }

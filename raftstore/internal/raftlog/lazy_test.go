@@ -75,14 +75,14 @@ func TestRaftHoldsNoLargeEntries(t *testing.T) {
 				t.Errorf("raft holds %d bytes", held)
 			}
 			next := 0
-			for run, err := range s.Loaded(entries, 1<<20) {
+			for part, err := range s.Loaded(entries, 1<<20) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				if len(run) > 3 {
-					t.Errorf("%d entries of 400 KB in a run of 1 MiB", len(run))
+				if len(part) > 3 {
+					t.Errorf("%d entries of 400 KB in a part of 1 MiB", len(part))
 				}
-				for _, l := range run {
+				for _, l := range part {
 					want := stored[next]
 					if l.Index != want.Index || l.Term != want.Term || !bytes.Equal(l.Data, want.Data) {
 						t.Fatalf("entry %d is entry %d of term %d, %d bytes", want.Index, l.Index, l.Term, len(l.Data))
