@@ -106,9 +106,9 @@ func setResultsDue(tx *entryTx, window *record.IdempotencyWindow, at int64) {
 	tx.SetDue(at, keys.IdempotencyWindowKey())
 }
 
-// idempotencyTickGap is the shortest time between two ticks that remove results, if the first one
+// resultsTickPause is the shortest time between two ticks that remove results, if the first one
 // has removed all that were due.
-const idempotencyTickGap = int64(1e9)
+const resultsTickPause = int64(1e9)
 
 // expireResults removes the results that are due, the oldest first, at most
 // command.MaxExpiriesPerTick of them. cost is how many it removed.
@@ -129,7 +129,7 @@ func expireResults(tx *entryTx, due mvcc.Due, now int64) (cost int, err error) {
 			break
 		}
 		if oldest.Deadline > now {
-			setResultsDue(tx, window, max(oldest.Deadline, now+idempotencyTickGap))
+			setResultsDue(tx, window, max(oldest.Deadline, now+resultsTickPause))
 			break
 		}
 		if err := forgetOldest(tx, window, oldest); err != nil {

@@ -21,9 +21,9 @@ const (
 	// of exact integers in JavaScript.
 	MaxNextIndex = maxLead + maxClock
 
-	// Without a usable clock, indexes advance by fallbackGap (79 days of 10,000 writes a second)
+	// Without a usable clock, indexes advance by fallbackSkip (79 days of 10,000 writes a second)
 	// plus the clock modulo fallbackPeriod (13 days), so that a repeated restore advances further.
-	fallbackGap    = 1 << 36
+	fallbackSkip   = 1 << 36
 	fallbackPeriod = 1 << 40
 )
 
@@ -33,7 +33,7 @@ const (
 // The result is the wall clock now in microseconds since 1970. No cluster writes a million entries
 // a second, so it is above all indexes of all earlier clusters. If h.Index was ahead of the clock
 // at h.CreatedAt, the result keeps that lead. If now is evidently behind, NextIndex calls warn and
-// advances by a fixed gap. The result is always above h.Index; DESIGN.md has the reasons.
+// advances by a fixed amount. The result is always above h.Index; DESIGN.md has the reasons.
 //
 // Errors: ErrClock after the year 2099; ErrCorrupt if the result would exceed MaxIndex.
 func NextIndex(h Header, now time.Time, warn func(msg string, args ...any)) (uint64, error) {
@@ -50,7 +50,7 @@ func NextIndex(h Header, now time.Time, warn func(msg string, args ...any)) (uin
 	next := clock + excess(known, created)
 	// The clock is usable if its distance to the known index exceeds its evident error.
 	if clock < minClock || next <= known+excess(created, clock) {
-		next = max(next, known+fallbackGap+clock%fallbackPeriod)
+		next = max(next, known+fallbackSkip+clock%fallbackPeriod)
 		warn("the clock of this machine is behind the data, so a later restore may repeat indexes: "+
 			"check the clock, and take a full backup",
 			"clock", date, "data_index", h.Index, "next_index", next)

@@ -292,8 +292,8 @@ func (r *replayer) applyToModel(e logEntry) *command.Result {
 	return result
 }
 
-// restoreGap must equal the unexported constant of package fsm, which is part of the log's format.
-const restoreGap = 1 << 16
+// restoreSkip must equal the unexported constant of package fsm, which is part of the log's format.
+const restoreSkip = 1 << 16
 
 // restoreStep applies a step of a restore. A step may be repeated, or come after another restore
 // has begun; it then has no effect.
@@ -322,7 +322,7 @@ func (r *replayer) restoreStep(e logEntry, step *command.Restore) {
 func (r *replayer) restore(e logEntry, wanted, backupIndex uint64) {
 	index := e.index
 	if max(wanted, backupIndex) >= e.index {
-		index = max(wanted, max(e.index, backupIndex)+restoreGap)
+		index = max(wanted, max(e.index, backupIndex)+restoreSkip)
 	}
 	r.model.Changes = nil
 	r.model.Restore(r.backups[backupIndex], index, e.Stamp)

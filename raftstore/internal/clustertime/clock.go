@@ -30,7 +30,7 @@ type State interface {
 // since then would expire early.
 //
 // Time counts only while clients can renew their TTLs, and an applied entry of the term shows that
-// they can. So the clock stands still until the first such entry, and stops maxGap after the last.
+// they can. So the clock stands still until the first such entry, and stops maxStep after the last.
 //
 // Set the exported fields before the first call. The methods are safe for concurrent use.
 type Clock struct {
@@ -47,9 +47,9 @@ type Clock struct {
 	termClock atomic.Pointer[termClock]
 }
 
-// maxGap is the most time that counts between two applied entries. It exceeds tickEvery, so a
+// maxStep is the most time that counts between two applied entries. It exceeds tickEvery, so a
 // working cluster loses no time while anything has a deadline.
-const maxGap = 2 * tickEvery
+const maxStep = 2 * tickEvery
 
 // termClock is the clock of one term until the next entry is applied. It is immutable.
 type termClock struct {
@@ -69,7 +69,7 @@ func (c *Clock) begin(term uint64, base int64) {
 	c.termClock.Store(&termClock{term: term, base: base})
 }
 
-// Applied lets the clock run for maxGap from now, because this node has applied entry. It ignores
+// Applied lets the clock run for maxStep from now, because this node has applied entry. It ignores
 // an entry of another term, and one that has no effect because of a restore.
 func (c *Clock) Applied(entry *raft.Log) {
 	current := c.termClock.Load()
@@ -77,7 +77,7 @@ func (c *Clock) Applied(entry *raft.Log) {
 		return
 	}
 	now := c.Now()
-	next := &termClock{term: current.term, base: current.at(now), since: now, runsFor: maxGap}
+	next := &termClock{term: current.term, base: current.at(now), since: now, runsFor: maxStep}
 	c.termClock.CompareAndSwap(current, next) // a concurrent begin takes precedence
 }
 

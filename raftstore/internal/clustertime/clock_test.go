@@ -58,9 +58,9 @@ func TestTheClockRunsOnlyAfterAppliedEntries(t *testing.T) {
 	c.Applied(entryOf(term))
 	require.Equal(t, time.Second, after(1))
 	c.Applied(entryOf(term))
-	require.Equal(t, time.Second+maxGap, after(60), "an outage")
+	require.Equal(t, time.Second+maxStep, after(60), "an outage")
 	c.Applied(entryOf(term))
-	require.Equal(t, 2*time.Second+maxGap, after(1), "after the outage")
+	require.Equal(t, 2*time.Second+maxStep, after(1), "after the outage")
 }
 
 // state is a State with the time stateTime, and with a restore at the index restored unless that

@@ -10,9 +10,9 @@ const (
 	// tickEvery is the longest time between ticks while anything has a deadline. The ticks keep
 	// the clock running, and bound the cluster time that a change of leader loses.
 	tickEvery = time.Second
-	// tickGap is the shortest time between ticks that leave nothing due: thousands of
+	// minTickPause is the shortest time between ticks that leave nothing due: thousands of
 	// deadlines a second share ten ticks.
-	tickGap = 100 * time.Millisecond
+	minTickPause = 100 * time.Millisecond
 	// tickRetry and tickRetryMax bound the pause after a tick that failed.
 	tickRetry    = 50 * time.Millisecond
 	tickRetryMax = time.Second
@@ -149,8 +149,8 @@ func (t *Ticker) wait(term uint64, since time.Duration) (time.Duration, int64) {
 		return 0, next // no longer the leader: the caller detects it
 	}
 	wait := time.Duration(next - now)
-	wait = max(wait, tickGap-since)   // close deadlines share a tick
-	wait = min(wait, tickEvery-since) // a distant deadline needs ticks that record the time
+	wait = max(wait, minTickPause-since) // close deadlines share a tick
+	wait = min(wait, tickEvery-since)    // a distant deadline needs ticks that record the time
 	if wait <= 0 {
 		t.wakeAt.Store(0)
 		return 0, next
