@@ -138,7 +138,7 @@ func impactOf(clients [][]callRecord, begin, end time.Time) (m impact, err error
 		if !wroteBefore {
 			return m, errors.New("a client had no successful write during the warm-up: use an idle machine")
 		}
-		m.waits = append(m.waits, longestGap(calls, begin, end))
+		m.waits = append(m.waits, longestPause(calls, begin, end))
 		for _, c := range calls {
 			if c.end.Before(begin) || end.Sub(c.start) <= callTimeout {
 				continue
@@ -152,9 +152,9 @@ func impactOf(clients [][]callRecord, begin, end time.Time) (m impact, err error
 	return m, nil
 }
 
-// longestGap returns the longest time without a successful call, from the last success before begin
-// until end.
-func longestGap(calls []callRecord, begin, end time.Time) waitTime {
+// longestPause returns the longest time without a successful call, from the last success before
+// begin until end.
+func longestPause(calls []callRecord, begin, end time.Time) waitTime {
 	var longest time.Duration
 	previous := begin
 	for _, c := range calls {

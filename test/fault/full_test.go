@@ -305,7 +305,7 @@ func full(t testing.TB, c *harness.Cluster, small *disk, name string) {
 	testkit.Eventually(t, "the full node to be degraded", func() error { return degraded(victim) })
 	harness.Hold(t.Context(), testkit.Size(3*time.Second, 10*time.Second))
 	load.WaitWrite(t, time.Now())
-	testkit.AtMost(t, name+": time without an acknowledged write", load.LongestGap(filled, time.Now()), 5*time.Second)
+	testkit.AtMost(t, name+": time without an acknowledged write", load.LongestPause(filled, time.Now()), 5*time.Second)
 	must(t, os.Remove(ballast))
 	freed := time.Now()
 	testkit.Eventually(t, "the node to take writes again", func() error {

@@ -77,7 +77,7 @@ func BenchmarkTenGigabytes(b *testing.B) {
 	})
 	step("deleting half, until the history has it", func() {
 		b.Log(konsul(b, c, "kv", "delete", "--prefix", "first/", "--yes"))
-		deleted := n.MustMetric("konsul_persistence_published_index")
+		deleted := n.MustMetric("konsul_raft_applied_index")
 		for _, n := range c.Nodes {
 			must(b, testkit.Poll(time.Hour, func() error {
 				if n.MustMetric("konsul_persistence_durable_index") < deleted {
@@ -91,8 +91,8 @@ func BenchmarkTenGigabytes(b *testing.B) {
 	end := time.Now()
 	writers.Stop()
 	require.Empty(b, c.CheckWrites(writers.Ledger))
-	b.Logf("%d writes were acknowledged meanwhile, with a longest gap of %v",
-		writers.Acked(), writers.LongestGap(begin, end).Round(time.Millisecond))
+	b.Logf("%d writes were acknowledged meanwhile, with a longest pause of %v",
+		writers.Acked(), writers.LongestPause(begin, end).Round(time.Millisecond))
 
 	second, err := api.Cluster().Node(member.Addr)
 	must(b, err)

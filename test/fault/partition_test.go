@@ -76,7 +76,7 @@ func isolatedLeaderScenario(t testing.TB) {
 		load.WaitWrite(t, isolated.Add(time.Second))
 		testkit.AtMost(t, "time until writes resume", time.Since(isolated), 15*time.Second)
 		t.Logf("round %d: longest time without a write %s",
-			round+1, load.LongestGap(cutAt, time.Now()).Round(time.Millisecond))
+			round+1, load.LongestPause(cutAt, time.Now()).Round(time.Millisecond))
 		w.Heal()
 		c.Nodes[l].WaitReady(testkit.Timeout)
 		recovers(t, c)

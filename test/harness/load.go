@@ -287,8 +287,8 @@ func Text(n int) string {
 	return string(b)
 }
 
-// LongestGap returns the longest time between from and to without an acknowledged write.
-func (l *Ledger) LongestGap(from, to time.Time) (longest time.Duration) {
+// LongestPause returns the longest time between from and to without an acknowledged write.
+func (l *Ledger) LongestPause(from, to time.Time) (longest time.Duration) {
 	l.mu.Lock()
 	ends := []time.Time{from, to}
 	for _, a := range l.acked {

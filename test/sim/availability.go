@@ -182,12 +182,12 @@ func (p *progressCheck) observe(d time.Duration) error {
 		done = !slices.ContainsFunc(p.writers, isWaiting)
 		for _, w := range p.writers {
 			for _, s := range []*series{&w.puts, &w.renewals} {
-				gap, last := s.takeLongestGap(p.now())
-				longest = max(longest, gap)
+				pause, last := s.takeLongestPause(p.now())
+				longest = max(longest, pause)
 				switch {
 				case last.failure.Code == "session_not_found":
 					return fmt.Errorf("a renewed session has expired: %v", last)
-				case gap > p.bound:
+				case pause > p.bound:
 					return fmt.Errorf("the writer of %s has had no successful %s for %v; "+
 						"its last finished call: %v\n%s",
 						w.first.ID(), s.name, p.bound, last, p.describeNodes())
@@ -195,6 +195,6 @@ func (p *progressCheck) observe(d time.Duration) error {
 			}
 		}
 	}
-	p.logf("the longest gap of a writer was %.1f s", longest.Seconds())
+	p.logf("the longest pause of a writer was %.1f s", longest.Seconds())
 	return nil
 }

@@ -104,7 +104,7 @@ func (r *run) causeFaults() {
 	r.world.RandomSleeps(true)
 	defer r.world.RandomSleeps(false)
 	kinds := r.chooseFaults()
-	longestGap := pick(r.rand, 2*time.Second, 4*time.Second, 10*time.Second)
+	longestPause := pick(r.rand, 2*time.Second, 4*time.Second, 10*time.Second)
 	end := r.now() + r.Duration
 	// A node that stalls in a step is the target of the next few faults, which come quickly.
 	var stalled *member
@@ -122,13 +122,13 @@ func (r *run) causeFaults() {
 		if r.now() < next {
 			continue
 		}
-		target, gap := r.target(), longestGap
+		target, pause := r.target(), longestPause
 		if burst > 0 {
 			burst--
-			target, gap = pick(r.rand, target, stalled), min(gap, 2*time.Second)
+			target, pause = pick(r.rand, target, stalled), min(pause, 2*time.Second)
 		}
 		pick(r.rand, kinds...).cause(r, target)
-		next = r.now() + upTo(r.rand, pick(r.rand, gap, gap, 50*time.Millisecond))
+		next = r.now() + upTo(r.rand, pick(r.rand, pause, pause, 50*time.Millisecond))
 	}
 }
 

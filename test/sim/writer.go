@@ -38,7 +38,7 @@ type series struct {
 
 	mu              sync.Mutex
 	last, succeeded *call
-	longestGap      time.Duration // between two successes
+	longestPause    time.Duration // between two successes
 }
 
 func (r *run) newWriter(first *member, timeout time.Duration) *writer {
@@ -139,7 +139,7 @@ func (s *series) add(c *call) {
 	defer s.mu.Unlock()
 	s.last = c
 	if c.status == http.StatusOK {
-		s.longestGap = max(s.longestGap, c.received-s.succeeded.received)
+		s.longestPause = max(s.longestPause, c.received-s.succeeded.received)
 		s.succeeded = c
 	}
 }
@@ -151,12 +151,12 @@ func (s *series) hasSucceededSince(at time.Duration) bool {
 	return s.succeeded.sent >= at
 }
 
-// takeLongestGap returns the longest time without a success, and the last call. It returns each
-// gap that has ended only once.
-func (s *series) takeLongestGap(now time.Duration) (time.Duration, *call) {
+// takeLongestPause returns the longest time without a success, and the last call. It returns each
+// pause that has ended only once.
+func (s *series) takeLongestPause(now time.Duration) (time.Duration, *call) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	gap := max(s.longestGap, now-s.succeeded.received)
-	s.longestGap = 0
-	return gap, s.last
+	pause := max(s.longestPause, now-s.succeeded.received)
+	s.longestPause = 0
+	return pause, s.last
 }

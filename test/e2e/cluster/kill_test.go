@@ -32,9 +32,9 @@ func killedLeaderScenario(t testing.TB) {
 		leader := c.Leader()
 		killed := time.Now()
 		leader.Kill9()
-		gap := load.WaitWrite(t, killed)
-		t.Logf("round %d: %s killed; writes resumed after %s", round+1, leader.Name, gap.Round(time.Millisecond))
-		testkit.AtMost(t, "time until writes resume", gap, resumeWithin)
+		pause := load.WaitWrite(t, killed)
+		t.Logf("round %d: %s killed; writes resumed after %s", round+1, leader.Name, pause.Round(time.Millisecond))
+		testkit.AtMost(t, "time until writes resume", pause, resumeWithin)
 		leader.Start()
 		leader.WaitReady(testkit.Timeout)
 	}

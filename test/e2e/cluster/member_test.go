@@ -59,9 +59,9 @@ func steady(t testing.TB, load *harness.Load, what string, change func()) {
 	begin := time.Now()
 	change()
 	load.Run(t, time.Second)
-	gap := load.LongestGap(begin, time.Now())
-	t.Logf("%s: longest time without an acknowledged write %s", what, gap.Round(time.Millisecond))
-	testkit.AtMost(t, what+": time without an acknowledged write", gap, waitAllowed)
+	pause := load.LongestPause(begin, time.Now())
+	t.Logf("%s: longest time without an acknowledged write %s", what, pause.Round(time.Millisecond))
+	testkit.AtMost(t, what+": time without an acknowledged write", pause, waitAllowed)
 }
 
 func wantPeers(t testing.TB, n *harness.Node, voters int) {
@@ -181,7 +181,7 @@ func TestANodeOfAnotherClusterIsRefused(t *testing.T) {
 	a.SameDigest()
 }
 
-// On SIGTERM a leader transfers its leadership before it exits: the gap is short and the exit
+// On SIGTERM a leader transfers its leadership before it exits: the pause is short and the exit
 // status 0.
 func TestARollingRestartIsHardlyNoticed(t *testing.T) {
 	harness.Parallel(t)

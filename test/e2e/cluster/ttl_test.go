@@ -188,7 +188,7 @@ func BenchmarkAStormOfExpiries(b *testing.B) {
 		b.Fatal(err)
 	}
 	b.Logf("all expired within %s; %d writes beside them, the longest pause %s", took.Round(10*time.Millisecond),
-		load.Acked(), load.LongestGap(at.Add(-time.Second), end).Round(time.Millisecond))
+		load.Acked(), load.LongestPause(at.Add(-time.Second), end).Round(time.Millisecond))
 	if before.Term != after.Term || before.LeaderID != after.LeaderID {
 		b.Errorf("an election: leader %s in term %d, then %s in term %d",
 			before.LeaderID, before.Term, after.LeaderID, after.Term)
