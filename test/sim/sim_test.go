@@ -157,23 +157,47 @@ func reportStoppedClock(ctx context.Context, lines *atomic.Int64) {
 		}
 		dump := make([]byte, 16<<20)
 		dump = dump[:runtime.Stack(dump, true)]
-		var waiting []string
-		isBusy := false
-		for stack := range strings.SplitSeq(string(dump), "\n\n") {
-			state, _, _ := strings.Cut(stack, "\n")
-			switch {
-			case !strings.Contains(state, "synctest bubble") || strings.Contains(state, "(durable)"):
-			case strings.Contains(state, "Mutex."):
-				waiting = append(waiting, stack)
-			default:
-				isBusy = true
-			}
-		}
-		if !isBusy && len(waiting) > 0 {
+		waiting := stuckOnLocks(string(dump))
+		if len(waiting) > 0 {
 			fmt.Println("The clock stands still, because goroutines wait for a lock. "+
 				"That is a deadlock, or the holder sleeps",
 				"at a failpoint and the lock must be a failpoint.Mutex.\n\n"+strings.Join(waiting, "\n\n"))
 			os.Exit(1)
 		}
+	}
+}
+
+// stuckOnLocks returns the stacks of the bubble's goroutines that wait for a lock, or nil if
+// another goroutine can still release it. dump has all stacks, the caller's first.
+//
+// Go takes a goroutine out of its bubble while it helps the garbage collector, and it may hold a
+// lock meanwhile. So a goroutine outside the bubble is busy too, unless it waits for a channel.
+func stuckOnLocks(dump string) (waiting []string) {
+	for _, stack := range strings.Split(dump, "\n\n")[1:] {
+		state, _, _ := strings.Cut(stack, "\n")
+		inBubble := strings.Contains(state, "synctest bubble")
+		onChannel := strings.Contains(state, "[chan receive") || strings.Contains(state, "[select")
+		switch {
+		case strings.Contains(state, "(durable)"):
+		case !inBubble && onChannel:
+		case inBubble && strings.Contains(state, "Mutex."):
+			waiting = append(waiting, stack)
+		default:
+			return nil
+		}
+	}
+	return waiting
+}
+
+func TestStuckOnLocks(t *testing.T) {
+	const waiter = "goroutine 20 [sync.Mutex.Lock, synctest bubble 1]:"
+	const others = "goroutine 8 [running]:\n\ngoroutine 1 [chan receive]:\n\n" + waiter + "\n\n"
+	for holder, want := range map[string][]string{
+		"sleep (durable), synctest bubble 1": {waiter},
+		"runnable, synctest bubble 1":        nil,
+		"runnable":                           nil, // helps the garbage collector
+		"GC assist wait":                     nil,
+	} {
+		require.Equal(t, want, stuckOnLocks(others+"goroutine 21 ["+holder+"]:"), holder)
 	}
 }
