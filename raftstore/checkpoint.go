@@ -28,21 +28,30 @@ const (
 )
 
 // checkpoints shortens the next start. A checkpoint makes the applied entries durable in the engine
-// and records their index, so that Raft replays only the entries after it. The engine can then drop
-// the older versions.
+// and records their index, so that Raft replays only the entries after it. With a snapshot at index
+// 1000, a checkpoint at 9000 and a log that ends at 9050, a start applies 50 entries, not 8050.
+//
+// The replay reads the state at 9000 and later. So a checkpoint also lets the engine advance its
+// watermark, the index up to which it may drop overwritten versions.
 type checkpoints struct {
 	*node
 	// taking admits one checkpoint at a time, so that an older one cannot replace a newer one.
 	taking *semaphore.Weighted
-	// mu keeps conf consistent with the applied entries.
-	mu        failpoint.Mutex
+	// mu guards the fields below. It is held while entries are applied, so that a checkpoint gets
+	// the members and the data of the same index.
+	mu failpoint.Mutex
+	// conf has the members as of the applied entries, and confIndex is the entry that set them; 0 =
+	// unknown.
 	conf      raft.Configuration
 	confIndex uint64
-	bytes     int64 // applied since the last checkpoint
-	last      uint64
-	at        time.Time
-	// engineIndex, if not 0, is the engine's index while raft's is lower, after a crash between the
-	// engine's sync and the snapshot or checkpoint that was to follow.
+	// last is the index of the last checkpoint, or of the snapshot that the state came from.
+	last uint64
+	// at is the time of the last attempt, and bytes is the size of the entries applied since.
+	at    time.Time
+	bytes int64
+	// engineIndex is the engine's index while the engine is ahead of Raft, and 0 otherwise. Suppose
+	// that the last checkpoint is at 100, and the node crashes after it has synced the engine for
+	// one at 150. Raft then replays from 101, and engineIndex is 150 until it gets there.
 	engineIndex uint64
 	// from is the index after which raft began to apply entries; for tests.
 	from uint64
@@ -56,8 +65,8 @@ func newCheckpoints(n *node, start *raft.SnapshotMeta) *checkpoints {
 		c.last = start.Index
 		c.from = start.Index
 	}
-	if shown := n.db.Published(); shown > c.last {
-		c.engineIndex = shown
+	if published := n.db.Published(); published > c.last {
+		c.engineIndex = published
 	}
 	return c
 }
@@ -79,12 +88,14 @@ func (c *checkpoints) applied(logs []*raft.Log) {
 func (c *checkpoints) restored() {
 	index := c.db.Published()
 	c.engineIndex = 0
-	c.conf, c.confIndex = raft.Configuration{}, 0 // set by the next configuration entry
+	c.conf, c.confIndex = raft.Configuration{}, 0
 	c.last = index
 	c.bytes = 0
 	c.at = time.Now()
 	list, err := c.snaps.List()
 	if err != nil {
+		c.log.Warn("cannot read the members from the snapshot, so this node takes no checkpoints, "+
+			"and its next start is slower: check the disk, and restart the node", "error", err)
 		return
 	}
 	for _, meta := range list {
@@ -104,17 +115,22 @@ func (c *checkpoints) check() {
 	}
 }
 
+// due reports whether there is a reason to take a checkpoint.
 func (c *checkpoints) due() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	entries := c.db.Published() - min(c.last, c.db.Published())
 	longReplay := entries >= checkpointEntries || c.bytes >= checkpointBytes
 	oldWrites := entries > 0 && time.Since(c.at) >= checkpointAge
+	// The versions of a key that is written very often fill the memory. The engine must drop them
+	// before it has to refuse that key's writes, and can do so only up to the last checkpoint.
 	hotKey := c.db.NeededWatermark() > c.last
 	return longReplay || oldWrites || hotKey
 }
 
-// take makes everything applied durable in the engine and records it.
+// take makes everything applied durable in the engine and records it. It also returns nil if a
+// checkpoint is needless, or not possible at the moment. Skipping one loses no write, because the
+// log still has the entries.
 func (c *checkpoints) take() error {
 	ctx, cancel := context.WithTimeout(context.Background(), checkpointTimeout)
 	defer cancel()
@@ -132,10 +148,15 @@ func (c *checkpoints) takeContext(ctx context.Context) error {
 		c.mu.Unlock()
 		return fmt.Errorf("taking a checkpoint: %w", err)
 	}
-	// While the engine is ahead of Raft, a checkpoint would pair its index with an older
-	// configuration. While the keys of a deleted prefix are being counted, a start would keep the
-	// wrong counts, and a restore refuses a backup that has them.
-	if c.engineIndex > 0 || c.db.Store().CountsPending() {
+	if c.engineIndex > 0 {
+		// Wait for the replay. If the engine is at 150 and Raft at 110, the checkpoint would have
+		// the index 150, but lack a member that entry 120 has added.
+		c.mu.Unlock()
+		return nil
+	}
+	if c.db.Store().CountsPending() {
+		// Wait until the keys of a deleted prefix are counted. The count of keys still includes
+		// them: a start would keep that wrong count, and a restore refuses a backup that has it.
 		c.mu.Unlock()
 		return nil
 	}
@@ -147,14 +168,19 @@ func (c *checkpoints) takeContext(ctx context.Context) error {
 	}
 	c.bytes = 0
 	c.at = time.Now()
-	known := index <= c.last || cp.ConfigurationIndex == 0
+	last := c.last
 	c.mu.Unlock()
-	if known {
-		return nil
+	if index <= last {
+		return nil // nothing was applied since the last checkpoint
+	}
+	if cp.ConfigurationIndex == 0 {
+		return nil // Raft cannot start from a checkpoint without the members
 	}
 	cp.Term = c.logs.TermOf(index)
 	if cp.Term == 0 {
-		return nil // a snapshot has just replaced the entry
+		// Raft needs the term, too, but the log lacks the entry. A snapshot has just replaced it,
+		// or a restore has given the state an index that the log has not reached yet.
+		return nil
 	}
 	if err := c.logs.Sync(); err != nil { // a start refuses a log that ends before the checkpoint
 		return fmt.Errorf("taking a checkpoint: %w", err)
@@ -179,9 +205,12 @@ func (c *checkpoints) takeContext(ctx context.Context) error {
 	return nil
 }
 
-// snapshotHoldsWatermark reports whether a start would ignore the checkpoint, and replay the log
-// from the snapshot. That lasts from a restore or a leader's snapshot until the node's next own
-// one; see startup.Linked.
+// snapshotHoldsWatermark reports whether the engine must keep its versions back to the snapshot,
+// because a start would ignore the checkpoint and replay the log from the snapshot.
+//
+// That is so while the log begins right after the snapshot, for example with a snapshot at 5000 and
+// the first entry at 5001. It lasts from a restore or a leader's snapshot until the node takes its
+// own next one. startup.Linked explains why a start cannot use the checkpoint then.
 func (n *node) snapshotHoldsWatermark() bool {
 	first, err := n.logs.FirstIndex()
 	return err != nil || !startup.Linked(first, n.fsm.SnapshotIndex())
