@@ -1,7 +1,6 @@
 package kv
 
 import (
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -55,13 +54,34 @@ func (r *Reader) Get(key []byte) (*record.KV, error) {
 // Close releases the state.
 func (r *Reader) Close() { r.view.Close() }
 
+// WriteEach saves log entries by putting independent writes into a shared one. bulksplit.go divides
+// the writes of a request into groups, and each group becomes one entry with a part for each write.
+// A write whose part the entry has skipped is then proposed alone.
+//
+// A retry must apply no write twice, so each of these entries needs its own idempotency key, and
+// the same one in every attempt. The keys come from positions in the request. Let K be the hash of
+// the request's key, and let the request set a, set b, and set a again. Two writes of one key
+// cannot share an entry, so there are two groups:
+//
+//	K      an empty entry, which reserves K for this request
+//	K/0    group 0: the first write of a, and that of b
+//	K/0/1  the write of b alone, only if the entry K/0 has skipped it
+//	K/1    group 1: the second write of a
+//
+// Suppose that the rate limit refuses b in the first attempt. Its part of K/0 is then empty, and is
+// skipped. A retry gets the stored result of K/0, so it does not set a again, and proposes K/0/1.
+//
+// If a request has several writes and all are in one group, the group's entry has the key K itself,
+// and no empty entry is needed.
+
 // Write is one of the independent writes of a request.
 type Write struct {
 	// Caller is derived from the caller of the request, and has the write's idempotency key.
 	Caller *request.Caller
 	// Op is a set, a delete or an add. If it is nil, the write is Txn.
 	Op *Op
-	// Txn is the command of the write's own route. WriteEach sets it for an Op.
+	// Txn is the command that the write would have as a request of its own. WriteEach sets it for
+	// an Op.
 	Txn *Txn
 	// WriteEach sets either Err, or Result for an Op, or TxnResult. If Err is set before, this
 	// attempt does not apply the write. It may still get the result of an earlier attempt, if the
@@ -93,7 +113,8 @@ func (k *KV) WriteEach(ctx context.Context, c *request.Caller, writes []*Write) 
 	key := ""
 	if c.IdempotencyKey != "" {
 		b.hash = c.Origin().Hash()
-		sum := sha256.Sum256([]byte(c.IdempotencyKey)) // the longest key has no room for a suffix
+		// The key is hashed, because one of the maximum length would have no room for a suffix.
+		sum := sha256.Sum256([]byte(c.IdempotencyKey))
 		key = fmt.Sprintf("%x", sum[:16])
 	}
 	sharesOneEntry := len(split.groups) == 1 && len(writes) > 1
@@ -120,7 +141,8 @@ func (k *KV) admit(w *Write) error {
 	return request.Admit(k.backend, w.Caller, w.Txn)
 }
 
-// subkey derives the idempotency key of a group or a write from its position. It keeps "".
+// subkey derives the idempotency key of a group or a write from its position. If the request has no
+// key, they have none either.
 func subkey(key string, position int) string {
 	if key == "" {
 		return ""
@@ -149,9 +171,11 @@ func (b *bulk) start(writes []*Write, propose func()) {
 	})
 }
 
-// writeGroups writes the groups of writes concurrently, with keys that are derived from key. An
-// empty entry first binds key to this request. Otherwise a different request with that key could
-// have a write at an unused position, and apply it again.
+// writeGroups writes the groups concurrently, with idempotency keys that are derived from key.
+//
+// It first proposes an empty entry with key itself, which fails if a different request has used
+// key. Without it, a request with three groups could reuse the key of one with two: K/0 and K/1
+// would be refused, but K/2 would be applied.
 func (b *bulk) writeGroups(ctx context.Context, writes []*Write, groups []group, key string) {
 	if key != "" && slices.ContainsFunc(writes, (*Write).admitted) {
 		c := request.Fork(b.caller)
@@ -167,21 +191,23 @@ func (b *bulk) writeGroups(ctx context.Context, writes []*Write, groups []group,
 	}
 }
 
-// writeGroup sets the outcomes of writes that may share an entry. A write goes alone only if that
-// entry has skipped it. All attempts with one key get the result of the same entry, so they agree.
+// writeGroup proposes the shared entry of a group, and sets the outcomes of its writes.
+//
+// A write is proposed alone only after the shared entry has skipped it. All attempts with one key
+// get the result of the same entry, so they agree on which writes those are.
 func (b *bulk) writeGroup(ctx context.Context, writes []*Write, key string) {
 	if len(writes) == 1 {
 		b.writeAlone(ctx, writes[0], key)
 		return
 	}
 	if !slices.ContainsFunc(writes, (*Write).admitted) {
-		return
+		return // each write has its error already
 	}
 	c := request.Fork(b.caller)
 	c.IdempotencyKey = key
 	res, err := request.ProposeBulk(ctx, b.backend, c, entryOf(writes), b.hash)
 	if err != nil && maySucceedAlone(ctx, writes, err) {
-		res, err = b.skipAll(ctx, c, len(writes))
+		res, err = b.skipAll(ctx, c, len(writes)) // so that the loop below tries each write alone
 	}
 	if err != nil {
 		fail(writes, err)
@@ -206,8 +232,9 @@ func (b *bulk) writeGroup(ctx context.Context, writes []*Write, key string) {
 	}
 }
 
-// entryOf returns the shared entry of a group. It leaves out the writes that are refused, and those
-// whose names the audit log gets only from their own proposal.
+// entryOf returns the shared entry of a group. A refused write gets an empty part, which the entry
+// skips, so the others keep their positions. So does a write whose names are too long for its line
+// in the audit log: they are logged only if it is proposed alone.
 func entryOf(writes []*Write) *command.Bulk {
 	parts := make([]*Txn, len(writes))
 	for i, w := range writes {
@@ -219,8 +246,11 @@ func entryOf(writes []*Write) *command.Bulk {
 	return &command.Bulk{Parts: parts}
 }
 
-// skipAll returns the result of an entry that skips all of its n parts. With an idempotency key it
-// must go to the log: it finds the result of an earlier attempt, or prevents that of a delayed one.
+// skipAll returns the result of an entry that skips all of its n parts.
+//
+// With an idempotency key it really proposes that entry, because another attempt may have proposed
+// the writes with the same key. If that attempt was applied, skipAll returns its result instead. If
+// it is still on its way, it finds the key used, and applies nothing.
 func (b *bulk) skipAll(ctx context.Context, c *request.Caller, n int) (*TxnResult, error) {
 	if c.IdempotencyKey == "" {
 		return &TxnResult{Parts: slices.Repeat([]*TxnResult{{Code: command.Result_SKIPPED}}, n)}, nil
@@ -229,16 +259,20 @@ func (b *bulk) skipAll(ctx context.Context, c *request.Caller, n int) (*TxnResul
 	return request.ProposeBulk(ctx, b.backend, c, empty, b.hash)
 }
 
-// writeAlone proposes the command of the write's own route, unless the write is refused.
+// writeAlone proposes a write in an entry of its own, unless it is refused. The entry has the
+// write's own idempotency key if there is one, and key otherwise.
 func (b *bulk) writeAlone(ctx context.Context, w *Write, key string) {
 	if !w.admitted() {
 		return
 	}
-	w.Caller.IdempotencyKey = cmp.Or(w.Caller.IdempotencyKey, key)
+	if w.Caller.IdempotencyKey == "" {
+		w.Caller.IdempotencyKey = key
+	}
 	res, err := request.Propose(ctx, b.backend, w.Caller, w.Txn)
 	w.setOutcome(ctx, res, err)
 }
 
+// admitted reports whether this attempt may propose the write.
 func (w *Write) admitted() bool { return w.Err == nil }
 
 func (w *Write) setOutcome(ctx context.Context, res *TxnResult, err error) {
@@ -255,12 +289,15 @@ func (w *Write) setOutcome(ctx context.Context, res *TxnResult, err error) {
 // fail gives err to the writes that have no error yet.
 func fail(writes []*Write, err error) {
 	for _, w := range writes {
-		w.Err = cmp.Or(w.Err, err)
+		if w.Err == nil {
+			w.Err = err
+		}
 	}
 }
 
-// maySucceedAlone reports whether a shared entry was refused without effect, and only some of its
-// writes may be the reason. For example, a key with too many versions is overloaded.
+// maySucceedAlone reports whether to try the writes one by one after their shared entry has failed
+// with err. The entry must have had no effect, and the cause must be one that may concern only some
+// of the writes. For example, one key with too many versions makes the whole entry overloaded.
 func maySucceedAlone(ctx context.Context, writes []*Write, err error) bool {
 	if errors.Is(err, raftstore.ErrOutcomeUnknown) {
 		return false

@@ -1,7 +1,6 @@
 package kv
 
 import (
-	"cmp"
 	"time"
 
 	"github.com/neogan74/konsul/fsm/command"
@@ -10,13 +9,31 @@ import (
 	"github.com/neogan74/konsul/service/request"
 )
 
-// historyGrace is how long the target of a large rollback stays in the history after a write. Its
-// own writes may exceed the history's limit, and it may be repeated or undone.
+// A rewrite (an undo, a rollback or an apply; see rewrite.go) must not overwrite what others have
+// written since it compared the keys. So each write has its key's modify index as a condition. The
+// writes come in chunks, each the size of one transaction, and usually the first proposal of a
+// chunk succeeds. If a condition fails, the transaction writes nothing. The committer then reads
+// the chunk's keys again, and decides what to propose next.
+//
+// Suppose that entry 500 changed pool from 10 to 2, and its undo is "set pool to 10 if its modify
+// index is 500". The read finds one of four cases:
+//
+//	unchanged     2, at index 500  the write stays in the chunk
+//	changed back  2, at index 610  the write stays, now with the condition 610
+//	already done  10               the write is dropped; a retry of the undo finds this
+//	conflict      5                the write is dropped, and the result names the key
+//
+// The committer proposes the remaining writes again. With allOrNothing, a conflict makes it
+// withhold them instead: it reports them, and writes nothing.
+
+// historyGrace is how long the history keeps the target of a large rollback or undo after each of
+// its transactions. Its own writes could otherwise fill the history and push the target out, while
+// the user may still want to repeat or undo it.
 const historyGrace = 10 * time.Minute
 
 // commitOptions has what differs between the transactions of an undo, a rollback and an apply.
 type commitOptions struct {
-	// from is the state that was compared.
+	// from is the state that was compared, to which the conditions of the writes refer.
 	from request.View
 	// target is the index of the state that a rollback or an undo returns to; 0 for an apply.
 	target uint64
@@ -31,11 +48,12 @@ type commitOptions struct {
 type committer struct {
 	*rewriteJob
 	commitOptions
-	// chunked is set if the writes need a second chunk.
+	// chunked is set if the writes need more than one chunk. It is set before the first is written.
 	chunked bool
 }
 
-// write applies a chunk without the keys that have changed since from, or withholds it.
+// write applies a chunk without the keys that have changed since from, or withholds it. Conflicts
+// are no error: they go into the report.
 func (c *committer) write(chunk []plannedWrite) error {
 	earlier := &earlierAttempt{author: c.caller.Author(), undoes: c.undoes, after: c.from.Index()}
 	for len(chunk) > 0 {
@@ -46,19 +64,24 @@ func (c *committer) write(chunk []plannedWrite) error {
 			return c.countUnwritten(chunk, earlier)
 		}
 		applied, err := c.propose(chunk)
-		if applied || err != nil {
+		if err != nil {
 			return err
+		}
+		if applied {
+			return nil
 		}
 		chunk, err = c.withoutChanged(chunk, earlier)
 		if err != nil {
 			return err
 		}
 	}
+	// Nothing is left to write. If an earlier attempt of this request has written the keys, the
+	// result reports its transaction.
 	c.report.addEarlier(earlier)
 	return nil
 }
 
-// propose applies a chunk as one transaction. A condition that fails is no error.
+// propose applies a chunk as one transaction. If a condition fails, it returns false and no error.
 func (c *committer) propose(chunk []plannedWrite) (applied bool, err error) {
 	txn := &command.Txn{Undoes: c.undoes}
 	for _, w := range chunk {
@@ -84,12 +107,13 @@ func (c *committer) propose(chunk []plannedWrite) (applied bool, err error) {
 	return true, nil
 }
 
-// withholds reports whether a key that cannot be written prevents the other writes.
+// withholds reports whether a conflict or a locked key prevents the writes of the other keys.
 func (c *committer) withholds() bool {
 	return c.allOrNothing && !c.chunked && (c.report.locked || c.report.conflicts > 0)
 }
 
-// countUnwritten counts the writes of a dry run or of a withheld chunk.
+// countUnwritten reports a chunk that is not proposed, because this is a dry run or the chunk is
+// withheld. It reads the keys first, so that the result has all conflicts.
 func (c *committer) countUnwritten(chunk []plannedWrite, earlier *earlierAttempt) error {
 	rest, err := c.withoutChanged(chunk, earlier)
 	switch {
@@ -106,11 +130,21 @@ func (c *committer) countUnwritten(chunk []plannedWrite, earlier *earlierAttempt
 // mayContinue returns an error if the request has ended, the token has lost its permission, or a
 // restore has replaced the data that the open views show.
 func (c *committer) mayContinue() error {
-	return cmp.Or(checkNotReplaced(c.node, c.from), c.ctx.Err(), request.Recheck(c.caller))
+	// Recheck also updates the caller's permissions, which decide what the error of an undo may say
+	// about a restore. So it is called even if another check fails.
+	denied := request.Recheck(c.caller)
+	if err := checkNotReplaced(c.node, c.from); err != nil {
+		return err
+	}
+	if err := c.ctx.Err(); err != nil {
+		return err
+	}
+	return denied
 }
 
-// withoutChanged returns the writes whose keys are as they were compared, with conditions that
-// hold now. It counts the others.
+// withoutChanged reads the keys of a chunk again, and returns the writes that are still to be made,
+// with conditions that hold now. It counts the others in the report. The top of this file has an
+// example of its four cases.
 func (c *committer) withoutChanged(chunk []plannedWrite, earlier *earlierAttempt) (rest []plannedWrite, err error) {
 	v, err := c.writer.View()
 	if err != nil {
@@ -120,19 +154,21 @@ func (c *committer) withoutChanged(chunk []plannedWrite, earlier *earlierAttempt
 	for _, w := range chunk {
 		op := w.op
 		since, err := comparison{storedKeys{view: w.from}, storedKeys{view: v}}.read(op.Key)
+		if err != nil {
+			return nil, err
+		}
 		current := since.After
 		switch {
-		case err != nil:
-			return nil, err
-		case current.GetModifyIndex() == op.GetCas():
+		case current.GetModifyIndex() == op.GetCas(): // unchanged
 			rest = append(rest, w)
 		case ChangedBack(since) && op.GetCas() == since.Before.GetModifyIndex():
-			// The condition moves only once, or a client that keeps writing could prevent the end.
+			// Only the original condition moves. Otherwise a client that keeps writing the same
+			// value could make the loop in write go on forever.
 			op.Cas = new(current.GetModifyIndex())
 			rest = append(rest, w)
 		case !hasResult(current, op):
 			err = c.report.addConflict(c.ctx, v, since, "")
-		default:
+		default: // already done
 			c.report.unchanged++
 			err = earlier.consider(c.ctx, v, w)
 		}

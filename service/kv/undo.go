@@ -2,7 +2,6 @@ package kv
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -33,7 +32,17 @@ import (
 // ChangedBack. On request, merge.go reverts only the lines of the change in a text.
 //
 // This file selects the keys and checks the permissions. rewrite.go describes how the transactions
-// are built and proposed.
+// are built and proposed. For the caller, each key of the change is one of four kinds. Unless the
+// caller names the keys, they decide what happens:
+//
+//	writable   the caller may read and write it   the undo tries to revert it
+//	read-only  the caller may only read it        the undo fails, even with Partial
+//	hidden     the caller may not read it         the undo fails; Partial omits the key
+//	lost       the history no longer has it       the undo fails; Partial omits the key
+//
+// Suppose that entry 500 also changed secret, which the caller may not read. The undo is refused,
+// so that nobody takes half an undo for a whole one. With Partial it reverts pool, and the result
+// says that it is incomplete. If the caller names pool in Keys, only that key is examined.
 
 // UndoOptions selects a change, or some of its keys.
 type UndoOptions struct {
@@ -61,7 +70,10 @@ type UndoOptions struct {
 // The caller needs write permission only for these keys. The error is not_found if the index has
 // changed no key that the caller may read, and compacted if the history lacks the change.
 func (k *KV) Undo(ctx context.Context, c *request.Caller, o UndoOptions) (result wire.RolledBack, err error) {
-	if err := cmp.Or(o.check(), request.Require(c, permission.OnEach(acl.Write, acl.Keys))); err != nil {
+	if err := o.check(); err != nil {
+		return result, err
+	}
+	if err := request.Require(c, permission.OnEach(acl.Write, acl.Keys)); err != nil {
 		return result, err
 	}
 	err = k.rewrite(ctx, c, nil, o.DryRun, func(j *rewriteJob) error {
@@ -121,7 +133,8 @@ func (o *UndoOptions) check() error {
 // a policy hid it between two reads.
 type undoer struct {
 	UndoOptions
-	plan          *planner
+	plan *planner
+	// before and after are the states at Index-1 and at Index.
 	before, after request.View
 	// merger is nil without Merge.
 	merger *merger
@@ -140,6 +153,7 @@ func (u *undoer) run() (wire.RolledBack, error) {
 	}
 	result, err := u.plan.finishRollback()
 	result.Incomplete = u.incomplete
+	// The undo is a repetition if an earlier attempt has written all of its keys.
 	result.Repeated = u.plan.report.earlier > 0 && u.plan.report.earlier == u.plan.report.written()
 	if u.merger != nil {
 		result.MergeAt = u.merger.now.Index()
@@ -148,6 +162,7 @@ func (u *undoer) run() (wire.RolledBack, error) {
 	return result, err
 }
 
+// revertKey plans the write that reverts one key, if it needs one.
 func (u *undoer) revertKey(key []byte) error {
 	if u.merger != nil {
 		return u.merger.revertKey(key)
@@ -187,30 +202,34 @@ func (u *undoer) addNamedKeys() error {
 func (u *undoer) addAllKeys() error {
 	c := u.plan.caller
 	found, err := surveyChange(u.plan.ctx, c, u.after)
-	if err == nil && found.readable {
-		err = u.checkOneWrite()
+	if err != nil {
+		return err
+	}
+	if found.readable { // otherwise the error would reveal something about a hidden change
+		if err := u.checkOneWrite(); err != nil {
+			return err
+		}
 	}
 	switch {
-	case err != nil:
-		return err
 	case found.lost != nil && (!u.Partial || !found.readable):
 		return found.lost
 	case !found.readable:
 		return apierror.New("not_found",
 			"index %d has changed no key that you may read: choose a change from the log", u.Index)
 	case found.readOnly != nil:
-		return u.plan.mayWrite(found.readOnly)
+		return u.plan.mayWrite(found.readOnly) // the refusal for that key
 	case found.hidden && !u.Partial:
 		refusal := permission.Refuse(c.Identity(), fmt.Sprint("keys: write for each key of index ", u.Index))
 		refusal.Text += "; to undo only the keys that you may read, name them or allow a partial undo"
 		return refusal
 	}
 	u.incomplete = found.isIncomplete()
-	// If the survey found all keys and the history loses one now, the undo must fail. Otherwise its
-	// result would claim to be complete.
-	return u.after.Changed(u.plan.ctx, history.EntryOptions{Partial: found.lost != nil}, func(key []byte) error {
+	// Accept lost keys only if the survey has seen that some are lost. If the history loses the
+	// first one now, the undo must fail, or its result would claim to be complete.
+	options := history.EntryOptions{Partial: found.lost != nil}
+	return u.after.Changed(u.plan.ctx, options, func(key []byte) error {
 		if found.hidden && !allows(c, acl.Read, key) {
-			return nil
+			return nil // a partial undo omits the hidden keys
 		}
 		if err := u.plan.mayWrite(key); err != nil { // the policies may have changed since the survey
 			return err
@@ -219,8 +238,10 @@ func (u *undoer) addAllKeys() error {
 	})
 }
 
-// checkOneWrite returns an error unless the change is known to be a single write. The keys that the
-// caller sees cannot show that, because others may be hidden or have left the history.
+// checkOneWrite returns an error unless the change is known to be a single write. POST /bulk can
+// put the writes of several clients into one entry, and an undo of that index would revert them
+// all. Only the entry's annotation tells: the caller may see just one key of it, while others are
+// hidden or have left the history.
 func (u *undoer) checkOneWrite() error {
 	const advice = "name the keys that you want to revert"
 	annotation, err := u.after.Annotation(u.Index)
@@ -237,7 +258,7 @@ func (u *undoer) checkOneWrite() error {
 	return nil
 }
 
-// changeSurvey says which kinds of keys a change has, from the view of one caller.
+// changeSurvey says which of the four kinds of keys a change has for one caller.
 type changeSurvey struct {
 	// readable is set if the caller may read at least one key, and hidden if it may not read one.
 	readable, hidden bool
@@ -249,7 +270,7 @@ type changeSurvey struct {
 
 func (s changeSurvey) isIncomplete() bool { return s.hidden || s.lost != nil }
 
-// surveyChange examines the change at the index of an unfiltered view.
+// surveyChange finds the kinds of keys in the change at the index of v, which must be unfiltered.
 func surveyChange(ctx context.Context, c *request.Caller, v request.View) (s changeSurvey, err error) {
 	writesAll := c.Allows(permission.OnAll(acl.Keys, acl.Write))
 	visit := func(key []byte) error {
@@ -259,7 +280,7 @@ func surveyChange(ctx context.Context, c *request.Caller, v request.View) (s cha
 		}
 		s.readable = true
 		if writesAll {
-			return ErrStop
+			return ErrStop // no key can be hidden or read-only
 		}
 		if !allows(c, acl.Write, key) {
 			s.readOnly = key
@@ -268,6 +289,7 @@ func surveyChange(ctx context.Context, c *request.Caller, v request.View) (s cha
 	}
 	err = v.Changed(ctx, history.EntryOptions{}, visit)
 	if compacted, ok := errors.AsType[*CompactedError](err); ok && compacted.Partial {
+		// Some keys are lost. Examine those that remain.
 		s.lost = err
 		err = v.Changed(ctx, history.EntryOptions{Partial: true}, visit)
 	}
