@@ -31,13 +31,13 @@ func living(state *registry.State, self string) (m members) {
 	return m
 }
 
-// runner returns the member that runs a check of o: its home if that is a living member, and
-// otherwise the member with the highest score. So a change of the members moves only the checks of
-// the member that comes or goes (rendezvous hashing).
-func (m members) runner(o owner, home string) (id string) {
-	home = keys.Fold(home)
-	if slices.Contains(m, home) {
-		return home
+// runner returns the member that runs a check of o that is registered on node. That is node itself
+// if it is a living member, and otherwise the member with the highest score. So a change of the
+// members moves only the checks of the member that comes or goes (rendezvous hashing).
+func (m members) runner(o owner, node string) (id string) {
+	node = keys.Fold(node)
+	if slices.Contains(m, node) {
+		return node
 	}
 	var highest uint64
 	for _, member := range m {
@@ -59,15 +59,16 @@ func score(member string, o owner) uint64 {
 	return x ^ x>>31
 }
 
-// unreachable returns the result of a check that only its home can run, because the target is on
-// that machine's loopback interface. An instance that sends heartbeats is alive and keeps its
-// status.
+// unreachable returns the result of a check that only the node of its registration can run, because
+// the target is on that machine's loopback interface. An instance that sends heartbeats is alive
+// and keeps its status.
 func (t *task) unreachable() (res result, ok bool) {
-	if keys.SameName(t.home.node, t.r.host.NodeID()) || !t.check.OnLoopback() || t.r.host.SameMachine(t.home.node) {
+	node := t.registration.node
+	if keys.SameName(node, t.r.host.NodeID()) || !t.check.OnLoopback() || t.r.host.SameMachine(node) {
 		return result{}, false
 	}
-	res.output = notChecked + "only node " + t.home.node + " can run this check, and the leader does not reach it"
-	if !t.home.heartbeats {
+	res.output = notChecked + "only node " + node + " can run this check, and the leader does not reach it"
+	if !t.registration.hasTTL {
 		res.status = record.Status_CRITICAL
 	}
 	return res, true

@@ -79,7 +79,7 @@ func newTestRunner(t *testing.T, n *fakeNode, probe func(context.Context, *recor
 
 var (
 	web  = owner{service: "web", instance: "web-1"}
-	here = home{node: "n1"}
+	here = registration{node: "n1"}
 )
 
 func TestOnlyChangesAreTold(t *testing.T) {

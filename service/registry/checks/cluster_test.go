@@ -65,7 +65,7 @@ func setNode(t *testing.T, via *raftstoretest.Node, n *record.Node) {
 	require.NoError(t, err)
 }
 
-func homeOf(n *raftstoretest.Node) home { return home{node: n.ID} }
+func registeredOn(n *raftstoretest.Node) registration { return registration{node: n.ID} }
 
 func register(t *testing.T, n *raftstoretest.Node, id string, checks ...*record.Check) *command.Result {
 	t.Helper()
@@ -142,12 +142,12 @@ func TestChecksOfACluster(t *testing.T) {
 
 		// A pass over all checks would end this task, because the state does not have it.
 		stray := owner{service: "stray", instance: "stray"}
-		runners[home.ID].set(stray, homeOf(home), []*record.Check{check("tcp", record.Check_TCP, addr)}, 0)
+		runners[home.ID].set(stray, registeredOn(home), []*record.Check{check("tcp", record.Check_TCP, addr)}, 0)
 		setNode(t, home, &record.Node{Id: "host"})
 		register(t, home, "unchecked")
 		time.Sleep(time.Second)
 		require.Equal(t, 5, runners[home.ID].Count(), "a change that moves no check")
-		runners[home.ID].set(stray, homeOf(home), nil, 0)
+		runners[home.ID].set(stray, registeredOn(home), nil, 0)
 
 		// Nothing is written while nothing changes.
 		before := checkOf(t, home, "early", "http").ModifyIndex

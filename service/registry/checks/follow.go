@@ -167,12 +167,12 @@ func (r *Runner) assignAll(state *registry.State, m members, spread time.Duratio
 func (r *Runner) assign(state *registry.State, o owner, spread time.Duration) {
 	if o.service != "" {
 		s := state.Instance(o.service, o.instance).Service
-		r.set(o, home{s.GetNode(), s.GetTtl() > 0}, s.GetChecks(), spread)
+		r.set(o, registration{node: s.GetNode(), hasTTL: s.GetTtl() > 0}, s.GetChecks(), spread)
 		return
 	}
 	var list []*record.Check
 	if c := state.NodeCheck(o.node, o.instance); c != nil {
 		list = append(list, c)
 	}
-	r.set(o, home{node: state.Node(o.node).Id}, list, spread)
+	r.set(o, registration{node: state.Node(o.node).Id}, list, spread)
 }

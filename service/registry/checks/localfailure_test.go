@@ -202,7 +202,7 @@ func TestLoopbackTargetsOfAnAbsentNode(t *testing.T) {
 			r := newTestRunner(t, node, s.run)
 			check := httpCheck("http", record.Status_PASSING)
 			check.Target = c.target
-			task := &task{r: r, owner: web, home: home{"n2", c.heartbeats}, check: check}
+			task := &task{r: r, owner: web, registration: registration{"n2", c.heartbeats}, check: check}
 			res, ran := task.probe(t.Context())
 			require.True(t, ran)
 			require.Equal(t, c.want, res.status)

@@ -6,7 +6,6 @@
 package checks
 
 import (
-	"cmp"
 	"context"
 	"math/rand/v2"
 	"sync"
@@ -24,8 +23,18 @@ import (
 	"github.com/neogan74/konsul/raftstore"
 )
 
-// Host is the owner of the checks that a runner runs.
+// A node is a machine in the registry, and a member is a node that is a server of the cluster. A
+// check belongs to a service instance or to a node, which is its owner. A Runner has a task for
+// each check that it runs, and a run is one execution of a check.
+//
+// Suppose that the members are a, b and c, and that the instance web-1 is registered on b with two
+// HTTP checks. web-1 owns both, and the runner of b has two tasks. If b is lost, a and c both
+// compute which of them takes over the checks of web-1; see members.runner.
+
+// Host connects a runner to the process in which it works: a member, or a host agent, which runs
+// the checks of its machine without being a member.
 type Host interface {
+	// NodeID returns the id of this node.
 	NodeID() string
 	// Report stores a result.
 	Report(ctx context.Context, u *command.CheckUpdate) (*command.Result, error)
@@ -35,7 +44,8 @@ type Host interface {
 	SameMachine(node string) bool
 }
 
-// Node is the part of a member that the runner uses; *raftstore.Store implements it.
+// Node is the part of a member that the runner uses; *raftstore.Store implements it. Start makes
+// the Host from it.
 type Node interface {
 	NodeID() string
 	Apply(ctx context.Context, p raftstore.Proposal) (*command.Result, error)
@@ -72,23 +82,30 @@ type Runner struct {
 	mu      sync.Mutex
 	closed  bool
 	tasks   map[owner]map[string]*task // by check id
-	members members
-	warned  time.Time // when this node last logged that it cannot run checks
+	members members                    // among which the checks are divided
+	warned  time.Time                  // when this node last logged that it cannot run checks
+	// The pools limit the concurrent runs. There are three, so that checks that hang cannot delay
+	// those that respond.
+	//
 	// A check waits in the quick pool unless its last run was slow. Then it waits in the failed
 	// pool if it is critical, and otherwise in the slow one.
 	quick, slow, failed pool
 }
 
-// owner identifies the service instance or the node that checks belong to. node and service
-// are folded (keys.Fold). With node, instance is the id of the node's check.
+// owner identifies the service instance or the node that checks belong to. An instance is
+// {service: "web", instance: "web-1"}. The checks of a node are assigned one by one, so there
+// instance is the id of the check: {node: "b", instance: "disk"}. node and service are in lower
+// case (keys.Fold).
 type owner struct{ node, service, instance string }
 
-// home describes where checks were registered.
-type home struct {
-	// node is the node of the owner. In a task it is Check.Member if the check has one.
+// registration has what a task needs to know about how its owner is registered.
+type registration struct {
+	// node is the node on which the owner is registered. If that is a living member, it runs the
+	// checks. In a task, Check.Member replaces it if it is set: that member has the check's target
+	// on its loopback interface.
 	node string
-	// heartbeats is set for an instance with a TTL, which is alive as long as it is registered.
-	heartbeats bool
+	// hasTTL is set for an instance with a TTL, which is alive as long as it is registered.
+	hasTTL bool
 }
 
 // Start waits until the node is ready, follows the state and runs its checks. slots is the size of
@@ -108,7 +125,8 @@ func StartOnHost(host Host, log hclog.Logger, reg prometheus.Registerer) *Runner
 	return r
 }
 
-// Assign makes a runner of StartOnHost run all active checks of a state.
+// Assign makes a runner of StartOnHost run all active checks of a state. Such a runner knows no
+// members but its own node, so it shares the checks with nobody.
 func (r *Runner) Assign(state *registry.State) { r.assignAll(state, r.members, soon) }
 
 func (r *Runner) start(node Node) { r.wg.Go(follower{r, node}.follow) }
@@ -160,31 +178,41 @@ func (r *Runner) Count() int {
 	return n
 }
 
-// set replaces the tasks of o by those checks in list that this member runs. The first run of a new
-// check is at a random time within spread or its interval, whichever is shorter.
-func (r *Runner) set(o owner, h home, list []*record.Check, spread time.Duration) {
+// set replaces the tasks of o by those checks in list that this member runs. An unchanged check
+// keeps its task, and with it its timer and its count of consecutive results.
+//
+// The first run of a new check is at a random time within spread or its interval, whichever is
+// shorter, so that many new checks do not run at once. With a spread of one minute, a check with
+// an interval of 10 s first runs within 10 s, and one with an interval of an hour within a minute.
+func (r *Runner) set(o owner, ofOwner registration, list []*record.Check, spread time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.closed {
 		return
 	}
-	have := r.tasks[o]
+	old := r.tasks[o]
 	next := make(map[string]*task, len(list))
 	for _, c := range list {
-		h := home{cmp.Or(c.Member, h.node), h.heartbeats}
-		if !c.Active() || !keys.SameName(r.members.runner(o, h.node), r.host.NodeID()) {
-			continue
+		if !c.Active() {
+			continue // a client reports its results
 		}
-		t := have[c.Id]
-		if t != nil && t.home == h && sameCheck(t.stored, c) {
-			delete(have, c.Id)
+		reg := ofOwner
+		if c.Member != "" {
+			reg.node = c.Member
+		}
+		if !keys.SameName(r.members.runner(o, reg.node), r.host.NodeID()) {
+			continue // another member runs it
+		}
+		t := old[c.Id]
+		if t != nil && t.registration == reg && sameCheck(t.stored, c) {
+			delete(old, c.Id)
 			t.stored = c
 		} else {
-			t = r.newTask(o, h, c, spread)
+			t = r.newTask(o, reg, c, spread)
 		}
 		next[c.Id] = t
 	}
-	for _, t := range have {
+	for _, t := range old { // their checks were removed or changed, or have moved to another member
 		t.end()
 	}
 	if len(next) == 0 {
@@ -206,6 +234,7 @@ func (r *Runner) propose(ctx context.Context, u *command.CheckUpdate) (*command.
 	return r.host.Report(ctx, u)
 }
 
+// jitter returns a random duration below within, or 0 if within is not positive.
 func jitter(within time.Duration) time.Duration {
 	if within <= 0 {
 		return 0

@@ -13,11 +13,11 @@ import (
 
 // task is one periodic check. It waits for its timer, then in a pool, and then it runs.
 type task struct {
-	r     *Runner
-	owner owner
-	home  home
-	share fair.Tenant // for whom its slots and proposals count
-	check *record.Check
+	r            *Runner
+	owner        owner
+	registration registration
+	share        fair.Tenant // for whom its slots and proposals count
+	check        *record.Check
 
 	// The runner's lock guards the other fields.
 	stored  *record.Check // check with the status and the output that the state has now
@@ -33,8 +33,8 @@ type task struct {
 }
 
 // newTask makes a task and starts its timer; the lock is held.
-func (r *Runner) newTask(o owner, h home, c *record.Check, spread time.Duration) *task {
-	t := &task{r: r, owner: o, home: h, check: c, stored: c, pool: &r.quick, slots: 1}
+func (r *Runner) newTask(o owner, reg registration, c *record.Check, spread time.Duration) *task {
+	t := &task{r: r, owner: o, registration: reg, check: c, stored: c, pool: &r.quick, slots: 1}
 	t.share = fair.Tenant{Group: strconv.FormatUint(c.Registrant, 36), Member: o.service}
 	t.timer = time.AfterFunc(jitter(min(spread, time.Duration(c.Interval))), t.due)
 	return t
