@@ -7,25 +7,41 @@ import (
 	"strings"
 )
 
-// Class decides with which other changes a change stays or goes when the log is thinned. See "Which
-// changes stay" in DESIGN.md.
+// When the log exceeds its size limit, it is thinned: its segments are rewritten without some
+// changes. This file selects them, so that a program that writes all the time loses its own history
+// and not that of others.
+//
+// Changes are counted in groups, mainly by author and folder, and a group stays or goes as a whole.
+// The groups form a tree. While they exceed their budget, divide follows the largest branch, and
+// selects the group at its end. With a budget of 10 MB:
+//
+//	app    95 MB   status/  90 MB   selected; the other 7 MB fit
+//	               config/   5 MB
+//	alice   2 MB   config/   2 MB
+//
+// A selected group is said to exceed its share. See "Which changes stay" in DESIGN.md.
+
+// Class has the properties of a change that thinning uses to put it into a group.
 type Class struct {
 	Kind Kind
-	// Evidence is what Options.HasBecomeNoise needs to know about a quiet change.
+	// Evidence is set if later changes may show that this one is noise. Only Options.HasBecomeNoise
+	// interprets it.
 	Evidence []byte
-	// Author is whom the change counts for.
+	// Author is the author whose share the change uses.
 	Author string
-	// Folder is the length of the key's folder, in bytes.
+	// Folder is the length of the key's folder, in bytes: 10 for "kv:config/pool".
 	Folder int
 }
 
 // Kind says how much a change matters. The numbers are stored.
 type Kind uint8
 
-// The kinds of changes. The first two are noise, and the next three are quiet. These differ only so
-// that a large import or deletion does not take the edits in its folder with it.
+// The kinds of changes. Noise and Unchanged are noise: the routine writes of programs, which are
+// thinned first. Fresh, Settled and PrefixDeleted are quiet: the changes that someone may want to
+// undo. Each quiet kind has its own groups, so that a large import (Fresh) or deletion does not
+// take the edits of old values (Settled) in its folder with it.
 const (
-	// Noise is a change of a busy key, or of a record that is no user's key.
+	// Noise is a change of a key that is written often, or of a record that is no user's key.
 	Noise Kind = iota
 	// Unchanged writes the same value again.
 	Unchanged
@@ -33,11 +49,14 @@ const (
 	Fresh
 	// Settled replaces a value that is at least an hour old.
 	Settled
-	// PrefixDeleted is part of the deletion of a prefix, which counts as its folder.
+	// PrefixDeleted is part of the deletion of a prefix. The prefix counts as the folder of all its
+	// keys, so they are in one group.
 	PrefixDeleted
-	// An Annotation stays as long as another change needs it.
+	// An Annotation has the time and the message of an entry. It stays as long as another change
+	// needs it.
 	Annotation
-	// A ClockAnnotation begins a range of sorted times. It always stays.
+	// A ClockAnnotation is the first annotation of a range with ascending times, as after a clock
+	// has jumped back. The search for a time needs it, so it always stays.
 	ClockAnnotation
 )
 
@@ -50,24 +69,27 @@ func (k Kind) IsQuiet() bool { return k == Fresh || k == Settled || k == PrefixD
 func (k Kind) IsAnnotation() bool { return k == Annotation || k == ClockAnnotation }
 
 const (
-	// maxGroups bounds a summary, and the work of planning a rewrite.
+	// maxGroups is the number of groups above which the small ones of each author are merged. That
+	// limits the size of a segment's summary, and the work of planning a rewrite.
 	maxGroups = 256
-	// maxAuthorGroups is the higher bound up to which the groups of different authors stay apart.
+	// maxAuthorGroups is the number of groups above which the small ones of different authors are
+	// merged, too.
 	maxAuthorGroups = 2048
-	// fewGroups is how many groups an author keeps apart, however small they are.
+	// fewGroups protects the authors who write little: up to maxAuthorGroups, the groups of an
+	// author who has at most so many are not merged, however small they are.
 	fewGroups = 4
-	// manyAuthors is the number of equal authors above which thinning looks only at folders.
+	// manyAuthors says when thinning ignores the authors: if none has 1/manyAuthors of the bytes.
 	manyAuthors = 16
-	// maxPath is the length at which the path of a group is cut, in bytes.
+	// maxPath is the length at which the folder in the path of a group is cut, in bytes.
 	maxPath = 256
 )
 
 // group is a set of changes that stay or go together.
 type group struct {
-	// path is the author, a slash and the folder.
+	// path is the author, a slash and the folder of the stored key, such as "alice/kv:config/".
 	path string
 	kind Kind
-	// size is a sizeClass, so that the edit of a setting does not go with a state file beside it.
+	// size is a sizeClass, so that a small setting does not go with a large value in its folder.
 	size uint8
 	// merged is set if the group stands for the small groups below its path.
 	merged bool
@@ -79,7 +101,7 @@ func groupOf(c *Change) group {
 	return group{path: path, kind: c.Kind, size: sizeClass(c)}
 }
 
-// sizeClass tells small, medium and large changes apart.
+// sizeClass returns 0 for a change below 1 KiB, 1 for one below 32 KiB, and 2 for a larger one.
 func sizeClass(c *Change) uint8 {
 	switch size := c.size(); {
 	case size < 1<<10, c.Kind == PrefixDeleted: // a deleted prefix stays whole
@@ -107,7 +129,8 @@ func (g group) withoutAuthor() group {
 	return g
 }
 
-// parent returns the group that g joins if it is small. The last one has an empty path.
+// parent returns the group that g joins if it is small. From "app/kv:jobs/1/" the parents are
+// "app/kv:jobs/", "app/", and the root, whose path is empty.
 func (g group) parent() group {
 	end := strings.LastIndexByte(strings.TrimSuffix(g.path, "/"), '/')
 	g.path = g.path[:end+1]
@@ -115,6 +138,7 @@ func (g group) parent() group {
 	return g
 }
 
+// compare orders groups by path first, so that the groups of each branch are adjacent.
 func (g group) compare(h group) int {
 	order := cmp.Or(strings.Compare(g.path, h.path), cmp.Compare(g.kind, h.kind), cmp.Compare(g.size, h.size))
 	switch {
@@ -126,7 +150,7 @@ func (g group) compare(h group) int {
 	return -1
 }
 
-// usage has the bytes of groups.
+// usage has the size of each group, in bytes.
 type usage map[group]int64
 
 func (u usage) total() (bytes int64) {
@@ -154,7 +178,7 @@ func (u usage) withoutAuthors() usage {
 	return sum
 }
 
-// mergeSmall bounds the number of groups.
+// mergeSmall reduces the number of groups if there are too many. It keeps the total of the bytes.
 func (u usage) mergeSmall() {
 	if len(u) > maxGroups {
 		u.mergeUpward(false)
@@ -164,8 +188,12 @@ func (u usage) mergeSmall() {
 	}
 }
 
-// mergeUpward adds the small groups to their parents. The longest paths come first, so many small
-// groups in one folder become a large one, which then stays apart from the rest.
+// mergeUpward adds the small groups to their parents. A group is small if it has at most
+// 1/maxGroups of all bytes. Only with acrossAuthors can a group join the root, which has no author.
+//
+// The longest paths come first, so many small groups in one folder become a large one, which then
+// stays apart from the rest. With 256 MB in all, a group is small up to 1 MB. A thousand groups of
+// 10 KB, "app/kv:jobs/1/" and so on, become "app/kv:jobs/" with 10 MB, which does not join "app/".
 func (u usage) mergeUpward(acrossAuthors bool) {
 	small := u.total() / maxGroups
 	byLength := map[int][]group{}
@@ -203,8 +231,9 @@ func (u usage) find(g group) group {
 	}
 }
 
-// largest descends from the root into the branch with the most bytes, and returns the place of the
-// group at its end. The groups are sorted.
+// largest descends from the root, at each level into the branch with the most bytes, and returns
+// the position in groups of the group at the end. That need not be the largest group: an author
+// with ten groups of 3 MB comes before one with a single group of 20 MB. groups must be sorted.
 func (u usage) largest(groups []group) int {
 	low, high := 0, len(groups)
 	for depth := 0; high-low > 1; {
@@ -215,8 +244,9 @@ func (u usage) largest(groups []group) int {
 	return low
 }
 
-// largestBranch returns the bounds of the largest folder or single group, among sorted groups whose
-// paths are equal up to depth.
+// largestBranch is one step of largest. The groups are sorted, and their paths have the same first
+// depth bytes. A branch is a folder of the next level with all below it, or a single group that is
+// in no such folder. The largest one is groups[low:high].
 func (u usage) largestBranch(groups []group, depth int) (low, high int) {
 	most := int64(-1)
 	for start := 0; start < len(groups); {
@@ -234,7 +264,8 @@ func (u usage) largestBranch(groups []group, depth int) (low, high int) {
 	return low, high
 }
 
-// folderAfter returns the path up to the first slash after so many bytes; empty if it has none.
+// folderAfter returns the path up to the first slash after its first length bytes; empty if there
+// is none. For "app/kv:jobs/1/" and the length 4, that is "app/kv:jobs/".
 func (g group) folderAfter(length int) string {
 	slash := strings.IndexByte(g.path[length:], '/')
 	if slash < 0 {
@@ -247,15 +278,17 @@ func (g group) folderAfter(length int) string {
 type shares struct {
 	usage  usage
 	excess map[group]bool
-	// byFolder is set if the groups have no authors.
+	// byFolder is set if the authors were removed from the paths of the groups.
 	byFolder bool
 }
 
-// divide shares a space in bytes among the changes of some kinds in sealed segments.
+// divide selects the groups that must go so that the others fit into space bytes. It considers the
+// changes in sealed segments for whose kind counts returns true.
 func divide(space int64, segments []*segment, counts func(Kind) bool) shares {
 	sum := usageOf(segments, counts)
-	// Among very many authors, such as one for each run of a job, the largest may be a person who
-	// uses hardly any space. Only the folders then tell where the space goes.
+	// If each pod of a job has its own name, 1,000 authors may have 100 KB each. A person with
+	// 200 KB would then be the largest author, and go first. Only the folders tell where the space
+	// goes.
 	byFolder := sum.largestAuthor() < sum.total()/manyAuthors
 	if byFolder {
 		sum = sum.withoutAuthors()
@@ -276,7 +309,8 @@ func divide(space int64, segments []*segment, counts func(Kind) bool) shares {
 func usageOf(segments []*segment, counts func(Kind) bool) usage {
 	sum := usage{}
 	for _, s := range segments {
-		// A summary counts the changes before compression, and without the rest of the file.
+		// A summary counts the changes before compression, and without the rest of the file. So
+		// scale its numbers to the size of the file.
 		scale := float64(s.size) / float64(s.usage.total())
 		for g, bytes := range s.usage {
 			if counts(g.kind) {
