@@ -75,7 +75,7 @@ func (o *LogOptions) selectsEvent(e *record.LogEvent) bool {
 	case e.Index <= o.Since.Index,
 		o.Since.IsTime() && !at.After(o.Since.TimeAt(time.Now())),
 		!o.Until.IsZero() && at.After(o.Until),
-		o.Author != "" && e.Author != o.Author && e.Author != record.StatedAuthor(o.Author):
+		!o.selectsAuthor(e.Author):
 		return false
 	}
 	return bytes.HasPrefix(o.Prefix, e.Prefix) || (!o.Exact && bytes.HasPrefix(e.Prefix, o.Prefix))

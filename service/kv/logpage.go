@@ -99,7 +99,7 @@ func (p *logPage) add(found history.LogEntry) bool {
 		return false
 	}
 	tooLate := !p.Until.IsZero() && e.Time.After(p.Until)
-	if tooLate || !p.selects(e.Author) {
+	if tooLate || !p.selectsAuthor(e.Author) {
 		return true
 	}
 	last := len(p.entries) - 1
@@ -123,13 +123,15 @@ func (p *logPage) add(found history.LogEntry) bool {
 
 // addNoise is history.LogOptions.Noise.
 func (p *logPage) addNoise(author string, key []byte) {
-	if p.selects(author) {
+	if p.selectsAuthor(author) {
 		p.noise.add(author, key)
 	}
 }
 
-func (p *logPage) selects(author string) bool {
-	return p.Author == "" || p.Author == author || p.Author == strings.TrimSuffix(author, wire.UnverifiedSuffix)
+// selectsAuthor reports whether an author passes the filter. A name also selects its unverified
+// form.
+func (o *LogOptions) selectsAuthor(author string) bool {
+	return o.Author == "" || o.Author == author || o.Author == strings.TrimSuffix(author, wire.UnverifiedSuffix)
 }
 
 // endBefore ends the page before a change with this index.
