@@ -48,6 +48,15 @@ func TestARestoreShowsEachPhaseOnce(t *testing.T) {
 			`(verifying .*25 %.*\n)+(building .*50 %.*\n)+(saving snapshots .*\n)+$`, o.stderr)
 }
 
+func TestARestoreWithoutAResponseNamesTheWrongPort(t *testing.T) {
+	t.Parallel()
+	at := handler(t, func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) })
+	o := run(t, "", "backup", "restore", at, "--yes", "--on-node", "x")
+	o.check(t, 1, "")
+	require.Contains(t, o.stderr, "the cluster may still complete the restore")
+	require.Contains(t, o.stderr, "is this the port of Raft")
+}
+
 func TestAnInterruptedRestoreSaysThatItMayContinue(t *testing.T) {
 	t.Parallel()
 	ctx, interrupt := context.WithCancel(t.Context())

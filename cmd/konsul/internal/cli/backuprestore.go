@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -67,8 +66,10 @@ func backupRestore(f *kvFlags, keys *keyFile, offline LocalNode) *cobra.Command 
 			if err := noKeyOnNode(cmd, onNode); err != nil {
 				return err
 			}
-			if err := cmp.Or(notEmpty(cmd, "data-dir"), notEmpty(cmd, "until"), notEmpty(cmd, "cluster")); err != nil {
-				return err
+			for _, flag := range []string{"data-dir", "until", "cluster"} {
+				if err := notEmpty(cmd, flag); err != nil {
+					return err
+				}
 			}
 			in.paths = args
 			if err := in.plan(cmd, keys, onNode); err != nil {
@@ -126,7 +127,8 @@ func explainRestore(err error) error {
 		return err
 	}
 	text := "backup restore: " + Reason(err) + "; the cluster may still complete the restore: " +
-		`GET /restore shows its progress, and each node then logs "the state was replaced by a backup"`
+		`GET /restore shows its progress, and each node then logs "the state was replaced by a backup"` +
+		unknownOutcomeHint(err)
 	return &ExitError{Code: exitFailed, Err: &explained{text: text, cause: err}}
 }
 

@@ -90,6 +90,19 @@ func reason(err error) string {
 
 const unknownOutcomeAdvice = "check whether the change was applied before you try again"
 
+// unknownOutcomeHint returns a suffix for the advice about an unknown outcome, if a proxy or a
+// wrong port may have caused it; "" otherwise.
+func unknownOutcomeHint(err error) string {
+	e, _ := errors.AsType[*client.Error](err)
+	switch {
+	case proxyAdvice(e) != "":
+		return "; " + proxyAdvice(e)
+	case hungUp(err):
+		return " (or is this the port of Raft, and not of the API?)"
+	}
+	return ""
+}
+
 // advice says what to do about an error; "" if there is nothing to say.
 func advice(err error) string {
 	var e *client.Error
@@ -98,7 +111,7 @@ func advice(err error) string {
 	case errors.Is(err, context.Canceled) && !client.IsUnknownOutcome(err):
 		return ""
 	case proxyAdvice(e) != "" && client.IsUnknownOutcome(err):
-		return unknownOutcomeAdvice + "; " + proxyAdvice(e)
+		return unknownOutcomeAdvice + unknownOutcomeHint(err)
 	case proxyAdvice(e) != "":
 		return proxyAdvice(e)
 	case e != nil && clientenv.TLSAdvice(err, e.Address) != "":
@@ -106,7 +119,7 @@ func advice(err error) string {
 	case errors.Is(err, client.ErrNotKonsul):
 		return ""
 	case hungUp(err) && client.IsUnknownOutcome(err):
-		return unknownOutcomeAdvice + " (or is this the port of Raft, and not of the API?)"
+		return unknownOutcomeAdvice + unknownOutcomeHint(err)
 	case hungUp(err):
 		return "is it the address of the API, and not of Raft?"
 	case client.IsUnreachable(err) && e != nil && !hasPort(e.Address):
