@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"go/ast"
-	"go/parser"
 	"go/token"
 	"os"
 	"path"
@@ -78,8 +77,7 @@ func branchTo(t *testing.T, number int) (offset int, branch string) {
 	original, err := os.ReadFile(filepath.Join(root, m.file))
 	require.NoError(t, err)
 	mutated := string(m.source(t))
-	file, err := parser.ParseFile(token.NewFileSet(), m.file, mutated, parser.SkipObjectResolution)
-	require.NoError(t, err)
+	file := m.parse(t)
 	offsetOf := func(p token.Pos) int { return int(p - file.FileStart) }
 	for _, declaration := range file.Decls {
 		f, ok := declaration.(*ast.FuncDecl)
