@@ -152,7 +152,7 @@ func (h *History) Sync(ctx context.Context, index uint64) error {
 }
 
 // Replaced continues after the index of a snapshot that has replaced the engine's state, and sets
-// Start. The skipped indexes are a gap; see Fill. The caller has called Sync after its last Add.
+// Start. The changes up to it are a gap; see Fill. The caller has called Sync after its last Add.
 func (h *History) Replaced(start, index uint64) {
 	h.continueAfter(start, index)
 	h.ExpectCopy()
