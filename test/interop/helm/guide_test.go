@@ -107,6 +107,16 @@ func TestTheGuideReplacesTheClusterSecret(t *testing.T) {
 	}
 }
 
+func TestTheGuideRotatesTheEncryptionKey(t *testing.T) {
+	o := installed(t, "encryption: true", "cluster.local")
+	old := strings.TrimSpace(string(o.secret.Data["encryption.key"]))
+	o.follow("Replace the cluster secret", "Rotate the encryption key") // the first copies the Secret
+	o.requireOneCluster(3)
+	for _, p := range o.pods {
+		assert.NotContains(t, run(t, "cat", filepath.Join(o.dir, "secret-"+p.ip, "encryption.key")), old)
+	}
+}
+
 func TestTheGuideEnlargesTheVolumes(t *testing.T) {
 	o := installed(t, "", "cluster.local")
 	before := maps.Clone(o.pods)
