@@ -21,8 +21,8 @@ import (
 //
 // Each removed item leaves a tombstone in the engine. So that later ticks need not step over these,
 // the time record says up to which time each queue is empty (DueQueue.Swept), and the search starts
-// after that time. It misses nothing: that time is never after the state's time, and new deadlines
-// always are.
+// after that time. It misses nothing: that time is never after the state's time, and each new
+// deadline is after the state's time.
 func applyTick(tx *entryTx, _ *command.Tick) (*command.Result, error) {
 	tx.author = command.AuthorExpiry
 	clock, err := tx.timeRecord()

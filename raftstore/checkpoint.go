@@ -94,7 +94,7 @@ func (c *checkpoints) restored() {
 	c.at = time.Now()
 	list, err := c.snaps.List()
 	if err != nil {
-		c.log.Warn("cannot read the members from the snapshot, so this node takes no checkpoints, "+
+		c.log.Warn("cannot read the members from the snapshot, so this node takes no checkpoints until they change, "+
 			"and its next start is slower: check the disk, and restart the node", "error", err)
 		return
 	}
@@ -149,13 +149,13 @@ func (c *checkpoints) takeContext(ctx context.Context) error {
 		return fmt.Errorf("taking a checkpoint: %w", err)
 	}
 	if c.engineIndex > 0 {
-		// Wait for the replay. If the engine is at 150 and Raft at 110, the checkpoint would have
-		// the index 150, but lack a member that entry 120 has added.
+		// Skip it during the replay. If the engine is at 150 and Raft at 110, the checkpoint would
+		// have the index 150, but lack a member that entry 120 has added.
 		c.mu.Unlock()
 		return nil
 	}
 	if c.db.Store().CountsPending() {
-		// Wait until the keys of a deleted prefix are counted. The count of keys still includes
+		// Skip it until the keys of a deleted prefix are counted. The count of keys still includes
 		// them: a start would keep that wrong count, and a restore refuses a backup that has it.
 		c.mu.Unlock()
 		return nil

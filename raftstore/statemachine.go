@@ -1,7 +1,6 @@
 package raftstore
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -42,12 +41,12 @@ func (m *stateMachine) ApplyBatch(logs []*raft.Log) []any {
 		hook()
 	}
 	results := make([]any, 0, len(logs))
-	for run, err := range m.node.logs.Loaded(logs, raftlog.ApplyBytes) {
+	for part, err := range m.node.logs.Loaded(logs, raftlog.ApplyBytes) {
 		if err != nil { // as raft does itself when it cannot read a committed entry
 			m.node.cannotApply(fmt.Errorf("applying the log: %w", err))
 			break
 		}
-		results = append(results, m.apply(run)...)
+		results = append(results, m.apply(part)...)
 	}
 	if err := m.node.haltErr(); err != nil {
 		return slices.Repeat([]any{err}, len(logs))
@@ -140,8 +139,9 @@ func (m *stateMachine) Restore(r io.ReadCloser) error {
 	}
 	var err error
 	m.unlessHalted(func() { err = m.FSM.Restore(r) })
-	if starting := m.ticker.Load() == nil; starting { // later, Raft would panic at the error
-		err = cmp.Or(err, m.node.haltErr())
+	starting := m.ticker.Load() == nil
+	if err == nil && starting { // later, Raft would panic at the error
+		err = m.node.haltErr()
 	}
 	if err == nil {
 		m.noteFormat()

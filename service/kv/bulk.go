@@ -56,7 +56,8 @@ func (r *Reader) Close() { r.view.Close() }
 
 // WriteEach saves log entries by putting independent writes into a shared one. bulksplit.go divides
 // the writes of a request into groups, and each group becomes one entry with a part for each write.
-// A write whose part the entry has skipped is then proposed alone.
+// A write whose part the entry has skipped is then proposed alone. A group of one write is proposed
+// alone at once.
 //
 // A retry must apply no write twice, so each of these entries needs its own idempotency key, and
 // the same one in every attempt. The keys come from positions in the request. Let K be the hash of
@@ -193,8 +194,8 @@ func (b *bulk) writeGroups(ctx context.Context, writes []*Write, groups []group,
 
 // writeGroup proposes the shared entry of a group, and sets the outcomes of its writes.
 //
-// A write is proposed alone only after the shared entry has skipped it. All attempts with one key
-// get the result of the same entry, so they agree on which writes those are.
+// In a group of several writes, one is proposed alone only after the shared entry has skipped it.
+// All attempts with one key get the result of the same entry, so they agree on which those are.
 func (b *bulk) writeGroup(ctx context.Context, writes []*Write, key string) {
 	if len(writes) == 1 {
 		b.writeAlone(ctx, writes[0], key)
@@ -233,8 +234,8 @@ func (b *bulk) writeGroup(ctx context.Context, writes []*Write, key string) {
 }
 
 // entryOf returns the shared entry of a group. A refused write gets an empty part, which the entry
-// skips, so the others keep their positions. So does a write whose names are too long for its line
-// in the audit log: they are logged only if it is proposed alone.
+// skips, so the others keep their positions. A write whose names are too long for its line in the
+// audit log also gets an empty part, because they are logged only if it is proposed alone.
 func entryOf(writes []*Write) *command.Bulk {
 	parts := make([]*Txn, len(writes))
 	for i, w := range writes {

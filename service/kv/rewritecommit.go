@@ -131,7 +131,7 @@ func (c *committer) countUnwritten(chunk []plannedWrite, earlier *earlierAttempt
 // restore has replaced the data that the open views show.
 func (c *committer) mayContinue() error {
 	// Recheck also updates the caller's permissions, which decide what the error of an undo may say
-	// about a restore. So it is called even if another check fails.
+	// about a restore (see ExplainMissingChange). So it is called even if another check fails.
 	denied := request.Recheck(c.caller)
 	if err := checkNotReplaced(c.node, c.from); err != nil {
 		return err

@@ -239,7 +239,7 @@ func (u *undoer) addAllKeys() error {
 }
 
 // checkOneWrite returns an error unless the change is known to be a single write. POST /bulk can
-// put the writes of several clients into one entry, and an undo of that index would revert them
+// put several independent writes into one entry, and an undo of that index would revert them
 // all. Only the entry's annotation tells: the caller may see just one key of it, while others are
 // hidden or have left the history.
 func (u *undoer) checkOneWrite() error {

@@ -233,8 +233,8 @@ func (l *Ledger) Unknowns() map[string]string {
 	return m
 }
 
-// Gap returns the time from t to the first acknowledgement of a write that started after t.
-func (l *Ledger) Gap(t time.Time) time.Duration {
+// PauseAfter returns the time from t to the first acknowledgement of a write that started after t.
+func (l *Ledger) PauseAfter(t time.Time) time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	best := time.Duration(math.MaxInt64)
@@ -247,11 +247,11 @@ func (l *Ledger) Gap(t time.Time) time.Duration {
 }
 
 // WaitWrite waits until a write that started after the given time is acknowledged, and returns
-// the Gap.
+// the result of PauseAfter.
 func (l *Ledger) WaitWrite(t testing.TB, after time.Time) time.Duration {
 	t.Helper()
-	testkit.Until(t, "an acknowledged write", func() bool { return l.Gap(after) < math.MaxInt64 })
-	return l.Gap(after)
+	testkit.Until(t, "an acknowledged write", func() bool { return l.PauseAfter(after) < math.MaxInt64 })
+	return l.PauseAfter(after)
 }
 
 // NoWrongErrors fails the test if a client got an undocumented error.

@@ -102,9 +102,10 @@ func groupOf(c *Change) group {
 }
 
 // sizeClass returns 0 for a change below 1 KiB, 1 for one below 32 KiB, and 2 for a larger one.
+// The keys of a deleted prefix all have 0, so that they stay together.
 func sizeClass(c *Change) uint8 {
 	switch size := c.size(); {
-	case size < 1<<10, c.Kind == PrefixDeleted: // a deleted prefix stays whole
+	case size < 1<<10, c.Kind == PrefixDeleted:
 		return 0
 	case size < 32<<10:
 		return 1

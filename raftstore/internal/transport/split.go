@@ -29,14 +29,14 @@ func split(m *raft.AppendEntriesRequest, log *raftlog.Log) iter.Seq2[*raft.Appen
 			return
 		}
 		prev, term := m.PrevLogEntry, m.PrevLogTerm
-		for run, err := range log.Loaded(m.Entries, maxMessage) {
+		for entries, err := range log.Loaded(m.Entries, maxMessage) {
 			if err != nil {
 				yield(nil, err)
 				return
 			}
 			part := *m
-			last := run[len(run)-1]
-			part.Entries = run
+			last := entries[len(entries)-1]
+			part.Entries = entries
 			part.PrevLogEntry = prev
 			part.PrevLogTerm = term
 			if !yield(&part, nil) {
