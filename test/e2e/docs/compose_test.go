@@ -60,6 +60,17 @@ func TestDrill(t *testing.T) {
 	c.forget(started, restored)
 	c.waitForVoters(1, 2, 4)
 
+	// The last step of a rotation must refuse while the newest chain needs the old key.
+	c.waitForBackup(restored)
+	p.mustRun(p.block("keygen > secrets/new.key"))
+	p.mustRun(p.block("# 1. read the new key"))
+	removeOldKey := p.block("retired")
+	out, exitStatus, err := p.run(removeOldKey)
+	require.NoError(t, err)
+	require.Equal(t, 1, exitStatus, out)
+	require.Contains(t, out, "another key")
+	c.waitForVoters(1, 2, 4)
+
 	// The read makes konsul1 catch up, so it has every write that was acknowledged before.
 	caughtUp := time.Now()
 	c.requireWrites(1, caughtUp)
@@ -72,14 +83,22 @@ func TestDrill(t *testing.T) {
 	c.waitForVoters(1, 2, 3)
 	c.requireWrites(2, time.Now())
 
+	// The recovery has begun a new chain, so the rest of the drill needs only the new key.
+	recovered := time.Now()
+	c.waitForBackup(recovered)
+	p.mustRun(`members="konsul1 konsul2 konsul3"`)
+	p.mustRun(removeOldKey)
+	p.mustRun("cmp secrets/new.key secrets/encryption.key")
+	c.waitForVoters(1, 2, 3)
+
 	// Writes from after the recovery must be older than maxLoss, or the bucket may lack all of
 	// them.
-	harness.Hold(t.Context(), maxLoss)
+	harness.Hold(t.Context(), time.Until(recovered.Add(maxLoss)))
 	disaster := time.Now()
 	p.loseVolumes(1, 2, 3)
 	p.mustRun("docker compose --profile extra down --volumes")
 	down := time.Now()
-	out, exitStatus, err := p.run("docker compose run --rm -e KONSUL_ENCRYPTION_KEY_FILE= konsul1 backup restore " +
+	out, exitStatus, err = p.run("docker compose run --rm -e KONSUL_ENCRYPTION_KEY_FILE= konsul1 backup restore " +
 		"s3://backups/konsul --data-dir /data")
 	require.NoError(t, err)
 	require.Equal(t, 1, exitStatus, "a restore without the key")
