@@ -15,21 +15,26 @@ import (
 
 var shellBlock = regexp.MustCompile("(?s)```sh\n(.*?)```")
 
-// follow runs the commands below these headings of the guide, and returns their output.
-func (o *operator) follow(headings ...string) string {
+// blocks returns the blocks of commands below a heading of the guide.
+func (o *operator) blocks(heading string) (blocks []string) {
 	guide, err := os.ReadFile("../../../docs/guides/kubernetes.md")
 	require.NoError(o.t, err)
-	var script strings.Builder
-	for _, heading := range headings {
-		_, section, _ := strings.Cut(string(guide), "## "+heading+"\n")
-		section, _, _ = strings.Cut(section, "\n##")
-		blocks := shellBlock.FindAllStringSubmatch(section, -1)
-		require.NotEmpty(o.t, blocks, "the guide has no commands below %q", heading)
-		for _, block := range blocks {
-			script.WriteString(block[1])
-		}
+	_, section, _ := strings.Cut(string(guide), "## "+heading+"\n")
+	section, _, _ = strings.Cut(section, "\n##")
+	for _, match := range shellBlock.FindAllStringSubmatch(section, -1) {
+		blocks = append(blocks, match[1])
 	}
-	return o.shell(script.String())
+	require.NotEmpty(o.t, blocks, "the guide has no commands below %q", heading)
+	return blocks
+}
+
+// follow runs the commands below these headings of the guide, and returns their output.
+func (o *operator) follow(headings ...string) string {
+	var script []string
+	for _, heading := range headings {
+		script = append(script, o.blocks(heading)...)
+	}
+	return o.shell(strings.Join(script, ""))
 }
 
 // requireOneCluster checks that there are n pods, which are all members and have the data.
@@ -110,7 +115,9 @@ func TestTheGuideReplacesTheClusterSecret(t *testing.T) {
 func TestTheGuideRotatesTheEncryptionKey(t *testing.T) {
 	o := installed(t, "encryption: true", "cluster.local")
 	old := strings.TrimSpace(string(o.secret.Data["encryption.key"]))
-	o.follow("Replace the cluster secret", "Rotate the encryption key") // the first copies the Secret
+	copySecret := o.blocks("Replace the cluster secret")[0]
+	o.shell(copySecret)
+	o.follow("Rotate the encryption key")
 	o.requireOneCluster(3)
 	for _, p := range o.pods {
 		assert.NotContains(t, run(t, "cat", filepath.Join(o.dir, "secret-"+p.ip, "encryption.key")), old)
