@@ -54,11 +54,8 @@ func BenchmarkTenGigabytes(b *testing.B) {
 	// The Go client and the commands have their default timeouts.
 	step("loading", func() { loadLargeStore(b, api, keys) })
 	step("10,000 gets", func() { getSome(api, 0) })
-	step("a restart after a kill", func() {
-		n.Kill9()
-		n.Start()
-		n.WaitReady(testkit.Timeout)
-	})
+	n.Restart()
+	step("a restart after a kill", func() { n.WaitReady(testkit.Timeout) })
 	step("a digest", func() {
 		digest, err := api.Cluster().Digest(b.Context(), 0)
 		must(b, err)
@@ -71,10 +68,8 @@ func BenchmarkTenGigabytes(b *testing.B) {
 	begin := time.Now()
 	writers := c.StartClients("writers/", 4, 256, 10*time.Millisecond)
 	member := c.AddNode()
-	step("a new member", func() {
-		member.Start()
-		member.WaitReady(time.Hour)
-	})
+	member.Start()
+	step("a new member", func() { member.WaitReady(time.Hour) })
 	step("deleting half, until the history has it", func() {
 		b.Log(konsul(b, c, "kv", "delete", "--prefix", "first/", "--yes"))
 		deleted := n.MustMetric("konsul_raft_applied_index")
@@ -148,24 +143,29 @@ func loadLargeStore(b *testing.B, api *client.Client, keys int) {
 }
 
 // peakUse returns the most bytes of disk and of anonymous memory that a node uses during work.
+// Another goroutine reads the nodes' process ids meanwhile, so work must not start a node.
 func peakUse(b *testing.B, nodes []*harness.Node, work func()) (disk, memory int64) {
 	b.Helper()
+	sample := func() {
+		for _, n := range nodes {
+			used, _ := harness.ProcessMemory(n.PID()) // work fails if the node has exited
+			memory = max(memory, used)
+			disk = max(disk, filesys.Usage(n.DataDir))
+		}
+	}
 	ctx, stop := context.WithCancel(b.Context())
 	defer stop()
 	var sampler errgroup.Group
 	sampler.Go(func() error {
 		for ; ctx.Err() == nil; harness.Hold(ctx, time.Second) {
-			for _, n := range nodes {
-				used, _ := harness.ProcessMemory(n.PID()) // the node may be down
-				memory = max(memory, used)
-				disk = max(disk, filesys.Usage(n.DataDir))
-			}
+			sample()
 		}
 		return nil
 	})
 	work()
 	stop()
 	must(b, sampler.Wait())
+	sample() // work can be shorter than the interval
 	return disk, memory
 }
 
