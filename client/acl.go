@@ -59,7 +59,9 @@ type Token struct {
 }
 
 // MarshalJSON writes the token as the HTTP API does.
-func (t Token) MarshalJSON() ([]byte, error) {
+func (t Token) MarshalJSON() ([]byte, error) { return marshalPlain(t.wire()) }
+
+func (t Token) wire() wire.Token {
 	w := wire.Token{
 		ID: t.ID, Name: t.Name, Secret: t.Secret, Description: t.Description, Policies: t.Policies,
 		CreateIndex: t.CreateIndex, ModifyIndex: t.ModifyIndex, LastChange: t.LastChange,
@@ -67,7 +69,7 @@ func (t Token) MarshalJSON() ([]byte, error) {
 	if t.ExpiresIn != 0 {
 		w.ExpiresIn = (*wire.Duration)(&t.ExpiresIn)
 	}
-	return marshalPlain(w)
+	return w
 }
 
 // UnmarshalJSON reads what MarshalJSON writes.
@@ -122,7 +124,12 @@ func (a ACL) Self(ctx context.Context) (Permissions, error) {
 	return fetch[Permissions](ctx, a.client, getRequest("/acl/self"))
 }
 
-// UnmarshalJSON reads the fields of the token, and its rules beside them.
+// MarshalJSON writes the fields of the token, and its rules beside them, as the HTTP API does.
+func (p Permissions) MarshalJSON() ([]byte, error) {
+	return marshalPlain(wire.Self{Token: p.Token.wire(), Rules: p.Rules})
+}
+
+// UnmarshalJSON reads what MarshalJSON writes.
 func (p *Permissions) UnmarshalJSON(b []byte) error {
 	var self wire.Self
 	err := json.Unmarshal(b, &self)

@@ -58,9 +58,9 @@ func TestLoginCommands(t *testing.T) {
 
 	konsul("acl logout"+admin, 1, "not from a login.*acl token delete")
 	konsul("acl login-rule set ci "+rule("management")+admin, 0, "its tokens are revoked")
-	var self struct{ Token struct{ ID string } }
+	var self struct{ ID string }
 	require.NoError(t, json.Unmarshal([]byte(konsul("acl self --json"+admin, 0, "")), &self))
-	konsul("acl token delete "+self.Token.ID+admin, 0, "")
+	konsul("acl token delete "+self.ID+admin, 0, "")
 	konsul("session create"+job, 0, "")
 	konsul("session list"+job, 0, "(?s)OWNER.*ci/job")
 	konsul("acl login-rule set ci "+rule("read-only")+job, 2, "no token may manage")

@@ -15,6 +15,8 @@ const (
 		`"expires_in":"1h0m0.2s","create_index":7,"modify_index":7}`
 	policy = `{"name":"app","rules":{"keys":{"":"read","app/":"write","key:true":"deny"},"acl":"deny"},` +
 		`"modify_index":9}`
+	permissions = `{"id":"web-1","name":"web","policies":["app"],"create_index":7,"modify_index":7,` +
+		`"rules":{"app":{"data":"read"}}}`
 )
 
 func TestACL(t *testing.T) {
@@ -185,6 +187,12 @@ func TestACL(t *testing.T) {
 			response: `200 {"id":"web-1","policies":["app"],"rules":{"app":{"data":"read"}}}`,
 			out: "ID     NAME  POLICIES  EXPIRES IN  CHANGED  DESCRIPTION\n" +
 				"web-1  -     app       -           -        \n\n# app\ndata: read\n",
+		},
+		"self as JSON": {
+			args:     "acl self --json",
+			asked:    "GET /acl/self",
+			response: "200 " + permissions,
+			out:      permissions + "\n",
 		},
 		"allowed": {
 			args:     "acl check keys app/x write --id web-1",
