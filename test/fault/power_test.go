@@ -149,18 +149,19 @@ func startCollections(t testing.TB, c *harness.Cluster) (stop func()) {
 	}
 }
 
-// smallSnapshots makes snapshots frequent, so that the power cuts also test their durability.
-func smallSnapshots() map[string]string {
-	return map[string]string{
-		"KONSUL_RAFT_SNAPSHOT_THRESHOLD": testkit.Size("200", "3000"),
-		"KONSUL_RAFT_TRAILING_LOGS":      testkit.Size("50", "500"),
-		"KONSUL_RAFT_SNAPSHOT_INTERVAL":  "500ms",
-	}
+// roundsEnv returns the settings for rounds. The history keeps all of them, also on a fast machine.
+// Snapshots are frequent, so that the power cuts also test their durability.
+func roundsEnv() map[string]string {
+	env := longHistory()
+	env["KONSUL_RAFT_SNAPSHOT_THRESHOLD"] = testkit.Size("200", "3000")
+	env["KONSUL_RAFT_TRAILING_LOGS"] = testkit.Size("50", "500")
+	env["KONSUL_RAFT_SNAPSHOT_INTERVAL"] = "500ms"
+	return env
 }
 
 func TestPowerCutOnOneNode(t *testing.T) {
 	harness.Parallel(t)
-	p := newPowered(t, 3, "xfs", harness.Options{Env: smallSnapshots()})
+	p := newPowered(t, 3, "xfs", harness.Options{Env: roundsEnv()})
 	p.rounds(testkit.Size(2, 10), func(round int) []int {
 		if round%2 == 0 { // the leader in every other round
 			for i, n := range p.Nodes {
@@ -178,7 +179,7 @@ func TestPowerCutOnAllNodes(t *testing.T) {
 	for _, kind := range []string{"xfs", "ext4"} {
 		t.Run(kind, func(t *testing.T) {
 			harness.Parallel(t)
-			p := newPowered(t, 3, kind, harness.Options{Env: smallSnapshots()})
+			p := newPowered(t, 3, kind, harness.Options{Env: roundsEnv()})
 			p.rounds(testkit.Size(2, 10), func(int) []int { return []int{0, 1, 2} })
 		})
 	}
@@ -189,7 +190,7 @@ func TestPowerCutOnASingleNodeCluster(t *testing.T) {
 	for _, kind := range []string{"xfs", "ext4"} {
 		t.Run(kind, func(t *testing.T) {
 			harness.Parallel(t)
-			p := newPowered(t, 1, kind, harness.Options{Env: smallSnapshots()})
+			p := newPowered(t, 1, kind, harness.Options{Env: roundsEnv()})
 			p.rounds(testkit.Size(2, 10), func(int) []int { return []int{0} })
 		})
 	}
