@@ -43,12 +43,13 @@ func longHistory() map[string]string { return map[string]string{"KONSUL_HISTORY_
 
 func fullDiskScenario(t testing.TB, kind string) {
 	if kind == "ext4" {
-		// A node does not count the blocks that are reserved for root. The default of 5 % would give
-		// it an early warning on a large disk.
+		// A node does not count the blocks that are reserved for root. The default of 5 % would
+		// give it an early warning on a large disk.
 		kind += " -m 1"
 	}
-	// The disk must have room again after each round, or the node shortens its history. A fast machine
-	// writes 400 MiB in three rounds, and a node needs seven times its data. The disk has twice that.
+	// The disk must have room again after each round, or the node shortens its history. A fast
+	// machine writes 400 MiB in three rounds, and a node needs seven times its data. The disk has
+	// twice that.
 	small := newDisk(t, kind, testkit.Size(1500, 6000))
 	c := harness.Start(t, harness.Options{Nodes: 3, Env: longHistory(), DataDir: func(i int) string {
 		if i == 0 {
