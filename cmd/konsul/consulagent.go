@@ -37,9 +37,10 @@ import (
 // hostStopTimeout bounds the wait for open requests when a host agent stops.
 const hostStopTimeout = 5 * time.Second
 
-// hostProcessors bounds the processors of a host agent. The runtime keeps memory for each: 32 of
-// them add 3 MB.
-const hostProcessors = 2
+// hostProcessors bounds the processors of a host agent, which mostly waits. With a second one, the
+// runtime wakes another thread for nearly every request, and that almost doubles the CPU time of an
+// agent with 100 checks. The runtime also keeps memory for each processor: 32 of them add 3 MB.
+const hostProcessors = 1
 
 // hostConnections bounds the connections to the API of a host agent.
 const hostConnections = 4096
