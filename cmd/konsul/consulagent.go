@@ -38,8 +38,8 @@ import (
 const hostStopTimeout = 5 * time.Second
 
 // hostProcessors bounds the processors of a host agent, which mostly waits. With a second one, the
-// runtime wakes another thread for nearly every request, and that almost doubles the CPU time of an
-// agent with 100 checks. The runtime also keeps memory for each processor: 32 of them add 3 MB.
+// runtime wakes another thread for nearly every request, and an agent with 100 checks needs about
+// 50 % more CPU time. The runtime also keeps memory for each processor: 32 of them add 3 MB.
 const hostProcessors = 1
 
 // hostConnections bounds the connections to the API of a host agent.
