@@ -35,7 +35,8 @@ type process struct {
 	connections int // how many its API accepts
 }
 
-func startCluster(t *testing.T, settings map[string]string) *cluster {
+// startCluster starts a cluster for attacks on target, which is "server" or "agent".
+func startCluster(t *testing.T, target string, settings map[string]string) *cluster {
 	t.Helper()
 	recursor, err := net.ListenPacket("udp", ownAddress+":0") // never responds
 	require.NoError(t, err)
@@ -58,6 +59,12 @@ func startCluster(t *testing.T, settings map[string]string) *cluster {
 	require.NoError(t, syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files))
 	serverFiles := testkit.Size(1536, int(min(files.Max, 32768)))
 	agentFiles := testkit.Size(2048, int(min(files.Max, 16384)))
+	if target == "agent" {
+		// By default a server accepts four times as many connections as an agent. With fewer, a
+		// flood through the agent can fill a server that pauses. The server then closes connections
+		// that the agent shares between all tokens, which is a documented limit.
+		serverFiles = int(min(files.Max, uint64(2*agentFiles)))
+	}
 
 	c := &cluster{Cluster: harness.Start(t, harness.Options{
 		Env:         env,

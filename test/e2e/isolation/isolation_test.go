@@ -116,7 +116,7 @@ func TestAServiceBesideHostileNeighbours(t *testing.T) {
 // run starts a cluster, and runs the attacks on one of its processes in turn.
 func (n neighbour) run(t *testing.T, target string) {
 	t.Helper()
-	c := startCluster(t, n.settings)
+	c := startCluster(t, target, n.settings)
 	services := []*service{startService(t, c, "direct", c.server), startService(t, c, "hosted", c.agent)}
 	if n.rules == fleetRules {
 		c.addFailedHost(t, services[1])
