@@ -14,7 +14,8 @@ const (
 	leaderTimeout = time.Second
 )
 
-// SaveLast saves the writes that the store lacks, so that a clean stop of the cluster loses none.
+// SaveLast saves the writes that this node has applied and the store lacks. If all nodes stop
+// during writes, it can miss the last ones; see "Full backups and stops" in DESIGN.md.
 // Call it after Run has returned and the node has responded to its last request. It returns within
 // five seconds, and does nothing if the schedule has no increments.
 //

@@ -60,9 +60,9 @@ func startCluster(t *testing.T, target string, settings map[string]string) *clus
 	serverFiles := testkit.Size(1536, int(min(files.Max, 32768)))
 	agentFiles := testkit.Size(2048, int(min(files.Max, 16384)))
 	if target == "agent" {
-		// By default a server accepts four times as many connections as an agent. With fewer, a
-		// flood through the agent can fill a server that pauses. The server then closes connections
-		// that the agent shares between all tokens, which is a documented limit.
+		// Twice the files give a server four times the connections of an agent, as by default. With
+		// fewer, a flood through the agent can fill a server that pauses. The server then closes
+		// connections that the agent shares between all tokens, which is a documented limit.
 		serverFiles = int(min(files.Max, uint64(2*agentFiles)))
 	}
 
