@@ -92,7 +92,7 @@ func lockCommand() *cobra.Command {
 	flags.DurationVar(&f.ttl, "ttl", client.DefaultLockTTL, "how long the lock outlives a holder that died")
 	flags.DurationVar(&f.wait, "wait", 0, "how long to wait for the lock; 0s = not at all (default: until it is free)")
 	flags.DurationVar(&f.delay, "lock-delay", 0,
-		"how long it stays free after its holder was lost (default 15s, or --kill-after if that is longer)")
+		"how long nobody can acquire it after its holder was lost (default 15s, or --kill-after if that is longer)")
 	flags.DurationVar(&f.killAfter, "kill-after", defaultKill,
 		"how long COMMAND and its child processes may take to exit")
 	flags.BoolVar(&f.leave, "leave", false, "let processes that outlive COMMAND continue without the lock")

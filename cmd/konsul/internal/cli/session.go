@@ -61,7 +61,7 @@ func sessionCreate(f *kvFlags) *cobra.Command {
 	cmd.Flags().StringVar(&behavior, "behavior", string(client.ReleaseKeys),
 		"what happens to its keys when it ends: release or delete")
 	cmd.Flags().DurationVar(&spec.LockDelay, "lock-delay", 0,
-		"how long its keys stay free after it is lost (default 15s)")
+		"how long nobody can acquire its keys after it is lost (default 15s)")
 	CompleteValues(cmd, "behavior", "release", "delete")
 	return cmd
 }
