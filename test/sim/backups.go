@@ -6,6 +6,8 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"slices"
+	"sync"
 	"time"
 
 	"github.com/neogan74/konsul/fsm/statecheck"
@@ -36,7 +38,7 @@ func (r *run) disturbBucket(*member) {
 }
 
 // checkBackups checks that the bucket catches up with a healed cluster, and that a clean stop of
-// all nodes saves the last write.
+// all nodes during writes saves each acknowledged write.
 func (r *run) checkBackups(members []*member) error {
 	c := r.newClient()
 	var written uint64
@@ -63,11 +65,35 @@ func (r *run) checkBackups(members []*member) error {
 			return err
 		}
 	}
+	written = max(written, r.stopDuringWrites(members))
+	return r.await(saved)
+}
+
+// stopDuringWrites stops all members almost at once, while a client writes through each of them. It
+// returns the index of the last acknowledged write.
+func (r *run) stopDuringWrites(members []*member) uint64 {
+	acknowledged := make([]uint64, len(members))
+	var writers sync.WaitGroup
+	for i, m := range members {
+		c := r.newClient()
+		writers.Go(func() {
+			for {
+				put := c.write(m, c.put("probe", nil, 0), false)
+				if put.status != http.StatusOK {
+					return
+				}
+				acknowledged[i] = put.index
+				time.Sleep(upTo(c.rand, 5*time.Millisecond))
+			}
+		})
+	}
 	r.logf("all members are stopped")
 	for _, m := range members {
+		time.Sleep(upTo(r.rand, 50*time.Millisecond))
 		m.Terminate()
 	}
-	return r.await(saved)
+	writers.Wait()
+	return slices.Max(acknowledged)
 }
 
 // readBucket merges the chain up to a time as a restore does, and returns its index. The checker
