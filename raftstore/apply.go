@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -31,6 +32,11 @@ type writer struct {
 	reader    *reader
 
 	forwarding *fair.Pool // of maxForwardedBytes
+
+	// responding counts the commands from followers that have no response yet.
+	responding atomic.Int64
+	// refusesForwarded is set for the last backup of this node; see RefuseForwardedWrites.
+	refusesForwarded atomic.Bool
 }
 
 // Apply makes a write: it appends a command to the Raft log and returns the command's result. It

@@ -147,6 +147,18 @@ func (b *backupSource) BeginTimeline(ctx context.Context) error {
 	return b.reader.catchUp(ctx, nil)
 }
 
+// RefuseForwardedWrites implements backup.Node. The followers get ErrShuttingDown, and wait for
+// another leader.
+func (b *backupSource) RefuseForwardedWrites(ctx context.Context) error {
+	b.writer.refusesForwarded.Store(true)
+	for b.writer.responding.Load() > 0 {
+		if err := sleep.For(ctx, 5*time.Millisecond); err != nil {
+			return fmt.Errorf("waiting for the writes that other nodes have forwarded: %w", err)
+		}
+	}
+	return nil
+}
+
 // markerTimeout bounds the wait for a leader that accepts the marker.
 const markerTimeout = 2 * time.Second
 

@@ -7,11 +7,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/fsm/fsmtest"
+	"github.com/neogan74/konsul/internal/backup"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/snapshot"
@@ -120,5 +122,41 @@ func TestAnIncrementFromTheHistoryRestoresDeletions(t *testing.T) {
 		restore(t, n, full, fromHistory, fromBadger)
 		raftstoretest.WantContents(t, n, want)
 		require.EqualValues(t, 1, n.Store.DB().Counts().Services)
+	})
+}
+
+// A follower may stop before it has applied a write that it has acknowledged. So the leader must
+// save the forwarded writes in progress, and refuse later ones.
+func TestALeaderAcknowledgesNoForwardedWriteAfterItsLastBackup(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := raftstoretest.New(t, 3)
+		leader, follower := c.Leader(), c.Followers()[0]
+		raftstoretest.Save(t, leader, 0) // records the id of the cluster
+		destination, err := backup.NewStore(t.TempDir(), backup.StoreOptions{})
+		require.NoError(t, err)
+		schedule := &backup.Schedule{
+			Node: leader.Store.Backups(), Store: destination, Log: hclog.NewNullLogger(),
+			Every: time.Hour, Increment: time.Second,
+		}
+
+		resume := leader.Store.HangAppends()
+		time.AfterFunc(200*time.Millisecond, resume)
+		acknowledged := make(chan uint64, 1)
+		go func() {
+			index, _ := follower.Put("in progress", "1")
+			acknowledged <- index
+		}()
+		time.Sleep(100 * time.Millisecond)
+		require.NoError(t, schedule.SaveLast(t.Context(), true))
+		index := <-acknowledged
+		require.NotZero(t, index, "a write in progress succeeds")
+		saved, _, err := backup.Scan(t.Context(), destination, nil)
+		require.NoError(t, err)
+		require.GreaterOrEqual(t, saved.Last().Header.Index, index)
+
+		_, err = follower.Put("late", "1")
+		require.True(t, raftstore.NotApplied(err), "a later write is refused, but got: %v", err)
+		c.MoveTo(c.Followers()[1])
+		follower.MustPut("late", "1")
 	})
 }

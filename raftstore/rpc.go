@@ -98,6 +98,11 @@ func (s *Store) proposeForwarded(
 	if err := s.serves(ctx, from); err != nil {
 		return nil, err
 	}
+	// handleApply has counted the command before this check. So RefuseForwardedWrites waits for
+	// every command that passes it.
+	if s.refusesForwarded.Load() {
+		return nil, ErrShuttingDown
+	}
 	if err := s.checkForwarded(data); err != nil {
 		return nil, err
 	}

@@ -57,10 +57,8 @@ type Store struct {
 	files   *startup.Files
 	server  *peer.Server
 	running running
-	// forwarded is when a follower last sent a command, and responding counts the commands that
-	// have no response yet.
-	forwarded  mono.Instant
-	responding atomic.Int64
+	// forwarded is when a follower last sent a command.
+	forwarded mono.Instant
 	// refusal is nil unless this node has refused the last snapshot for lack of space, or has got
 	// none since its start.
 	refusal atomic.Pointer[refusal]

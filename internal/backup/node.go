@@ -25,6 +25,9 @@ type Node interface {
 	// BeginTimeline gives the cluster a new, random timeline. The change is committed, and applied
 	// on this node, on return.
 	BeginTimeline(ctx context.Context) error
+	// RefuseForwardedWrites makes the node refuse the writes of other nodes until it stops, even if
+	// it leads. It then waits for the writes in progress, and fails if ctx ends first.
+	RefuseForwardedWrites(ctx context.Context) error
 }
 
 // Position describes the state of a node.

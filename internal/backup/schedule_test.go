@@ -133,6 +133,8 @@ func (m *model) BeginTimeline(context.Context) error {
 	return nil
 }
 
+func (m *model) RefuseForwardedWrites(context.Context) error { return nil }
+
 // streaming is a Node whose backups are the output of write.
 type streaming struct {
 	Node

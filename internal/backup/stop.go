@@ -2,6 +2,7 @@ package backup
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -10,14 +11,16 @@ import (
 const (
 	// lastTimeout bounds SaveLast, which delays the stop of a node.
 	lastTimeout = 5 * time.Second
+	// forwardedTimeout is the part of it in which the writes of other nodes must end.
+	forwardedTimeout = 2 * time.Second
 	// leaderTimeout is the part of it in which a leader must respond.
 	leaderTimeout = time.Second
 )
 
-// SaveLast saves the writes that this node has applied and the store lacks. If all nodes stop
-// during writes, it can miss the last ones; see "Full backups and stops" in DESIGN.md.
-// Call it after Run has returned and the node has responded to its last request. It returns within
-// five seconds, and does nothing if the schedule has no increments.
+// SaveLast saves the writes that this node has applied and the store lacks, so that a clean stop of
+// the cluster loses none. Call it after Run has returned and the node has responded to its last
+// client. From then on, the node refuses the writes that other nodes forward. SaveLast returns
+// within five seconds, and does nothing if the schedule has no increments.
 //
 // Every node calls it, whether it saves the backups or not: when all nodes stop, none knows whether
 // it is the last one. mayBegin allows the first backup in the store. Leave it false on a node that
@@ -28,14 +31,24 @@ func (s *Schedule) SaveLast(ctx context.Context, mayBegin bool) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, lastTimeout)
 	defer cancel()
+	// If a forwarded write does not end in time, the earlier writes are still worth saving.
+	unfinished := s.endForwardedWrites(ctx)
 	done := make(chan error, 1)
 	go func() { done <- s.saveLast(ctx, mayBegin) }()
 	select {
 	case err := <-done:
-		return err
+		return errors.Join(err, unfinished)
 	case <-ctx.Done(): // a write to a network file system cannot be cancelled
 		return fmt.Errorf("%s has not received it within %v", s.Store, lastTimeout)
 	}
+}
+
+// endForwardedWrites makes sure that this node, as the leader, acknowledges no write after its last
+// backup. The follower that forwarded such a write may stop before it has applied it.
+func (s *Schedule) endForwardedWrites(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, forwardedTimeout)
+	defer cancel()
+	return s.Node.RefuseForwardedWrites(ctx)
 }
 
 func (s *Schedule) saveLast(ctx context.Context, mayBegin bool) error {

@@ -64,3 +64,23 @@ func TestAStopDoesNotWaitForAStoreThatHangs(t *testing.T) {
 		require.Equal(t, lastTimeout, time.Since(begin))
 	})
 }
+
+// stuckWrites is a Node with a forwarded write that does not end.
+type stuckWrites struct{ Node }
+
+func (stuckWrites) RefuseForwardedWrites(ctx context.Context) error {
+	<-ctx.Done()
+	return ctx.Err()
+}
+
+func TestAStopReportsAWriteInProgressAndSavesTheOthers(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s := newSite(t)
+		schedule, depose := s.lead(time.Hour)
+		depose()
+		s.index.Add(5)
+		schedule.Node = stuckWrites{schedule.Node}
+		require.ErrorIs(t, schedule.SaveLast(t.Context(), true), context.DeadlineExceeded)
+		s.has("100 100-105")
+	})
+}
