@@ -19,7 +19,7 @@ const (
 
 // SaveLast saves the writes that this node has applied and the store lacks, so that a clean stop of
 // the cluster loses none. Call it after Run has returned and the node has responded to its last
-// client. From then on, the node refuses the writes that other nodes forward. SaveLast returns
+// client. From the call on, the node refuses the writes that other nodes forward. SaveLast returns
 // within five seconds, and does nothing if the schedule has no increments.
 //
 // Every node calls it, whether it saves the backups or not: when all nodes stop, none knows whether
