@@ -130,6 +130,10 @@ linters:
       # Tests need no docstrings, and may ignore errors of their setup.
       - path: _test\.go
         linters: [errcheck, forbidigo, revive]
+      # S2 is the stored format of blobs and of the history. Its library recommends MinLZ for new
+      # work, but still fixes errors. Snappy would make repetitive values several times larger.
+      - text: 'SA1019: .*/s2\.Encode is deprecated'
+        linters: [staticcheck]
       # A function literal, as for bubble.Test, is a part of its test.
       - source: 'func\(t \*testing\.T'
         linters: [thelper]

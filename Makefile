@@ -35,7 +35,7 @@ test: ## the short tests, with three real nodes in one process; needs only Go
 	go test -short ./...
 
 # Without atexit_sleep_ms=0, each of the test binaries sleeps for a second before it exits.
-# test/api takes over a minute on one processor, so it starts first.
+# test/api takes longest, so it starts first.
 test-race: ## the short and the long tests under the race detector; needs a C compiler
 	GORACE="atexit_sleep_ms=0 $$GORACE" CGO_ENABLED=1 go test -race -timeout 30m ./test/api ./...
 
@@ -76,7 +76,7 @@ bin/etcd:
 dist: build ## archives, Debian packages and checksums in bin/dist; publishes nothing
 	mkdir -p bin/completions
 	for shell in bash zsh fish; do bin/konsul completion $$shell > bin/completions/konsul.$$shell || exit; done
-	go -C tools build -o ../bin/ github.com/goreleaser/goreleaser/v2
+	go -C tools/goreleaser build -o ../../bin/ github.com/goreleaser/goreleaser/v2
 	bin/goreleaser release --clean $(RELEASEFLAGS)
 
 clean: ## remove build outputs (not ./data)

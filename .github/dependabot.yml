@@ -1,7 +1,7 @@
 version: 2
 updates:
   - package-ecosystem: gomod
-    directories: [/, /bench/etcdload, /bench/etcdserver, /examples, /test/interop, /tools]
+    directories: [/, /bench/etcdload, /bench/etcdserver, /examples, /test/interop, /tools, /tools/goreleaser]
     schedule: {interval: weekly}
     groups:
       modules: {patterns: ["*"]}

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/neogan74/konsul/internal/failpoint"
@@ -140,7 +140,7 @@ func (b *bootstrapper) propose(ctx context.Context, e electorate) error {
 // newValue returns a new cluster of the nodes that have promised, preferring the smallest ids.
 func (b *bootstrapper) newValue(promised []BootstrapMember) *BootstrapValue {
 	slices.SortFunc(promised, func(x, y BootstrapMember) int { return cmp.Compare(x.ID, y.ID) })
-	return &BootstrapValue{ClusterID: uuid.NewString(), Members: slices.Clone(promised[:b.cfg.BootstrapExpect])}
+	return &BootstrapValue{ClusterID: uuid.New().String(), Members: slices.Clone(promised[:b.cfg.BootstrapExpect])}
 }
 
 // runPhase sends one phase to all candidates and this node itself. It returns the nodes that

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/neogan74/konsul/raftstore"
@@ -25,7 +25,7 @@ func (b *bootstrapper) runAlone() error {
 		b.notices.log(hclog.Info, "bootstrap", "no join addresses: waiting for `konsul cluster join`")
 		return nil
 	}
-	return b.form(&BootstrapValue{ClusterID: uuid.NewString(), Members: []BootstrapMember{b.self()}})
+	return b.form(&BootstrapValue{ClusterID: uuid.New().String(), Members: []BootstrapMember{b.self()}})
 }
 
 // finish stores the decided value, forms the cluster here if this node is a member, and sends the

@@ -13,8 +13,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/internal/clock/sleep"
@@ -238,7 +238,7 @@ func (n *simNode) wipe(t *testing.T) {
 	n.wiped, n.config.DataDir = true, t.TempDir()
 	n.store.mu.Lock()
 	defer n.store.mu.Unlock()
-	n.store.incarnation, n.store.clusterID, n.store.state, n.store.first = uuid.NewString(), "", false, nil
+	n.store.incarnation, n.store.clusterID, n.store.state, n.store.first = uuid.New().String(), "", false, nil
 }
 
 func newSim(t *testing.T, nodes, expect int, loss float64) *simNet {
@@ -249,7 +249,7 @@ func newSim(t *testing.T, nodes, expect int, loss float64) *simNet {
 		join = append(join, fmt.Sprintf("n%d", i))
 	}
 	for _, id := range join {
-		net.nodes[id] = &simNode{store: &simStore{id: id, incarnation: uuid.NewString()}, config: Config{
+		net.nodes[id] = &simNode{store: &simStore{id: id, incarnation: uuid.New().String()}, config: Config{
 			NodeID: id, RaftAddr: id + ":7000", APIAddr: id, DataDir: t.TempDir(),
 			BootstrapExpect: expect, Join: join, HTTP: simWire{net, id},
 		}}

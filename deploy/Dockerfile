@@ -1,6 +1,6 @@
 # The image is one static binary, the certificates of public authorities and three empty directories:
 # no shell, no libc, nothing to patch.
-FROM golang:1.26 AS build
+FROM golang:1.27 AS build
 WORKDIR /src
 # Modules first: a change of code does not fetch them again.
 COPY go.mod go.sum ./

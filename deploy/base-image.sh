@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# Makes an image named golang:1.26 out of this machine's Go toolchain and the modules of go.mod, for
+# Makes an image named golang:1.27 out of this machine's Go toolchain and the modules of go.mod, for
 # machines that cannot pull from a registry (CI). deploy/Dockerfile then builds on it unchanged and
 # without a network: the module cache is already full. An image that this script made from another go.sum is
 # replaced; one that came from a registry never is.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-image=golang:1.26
+image=golang:1.27
 modules=$(cat go.sum deploy/base-image.sh | sha256sum | cut -c1-16)
 if made_from=$(docker image inspect -f '{{index .Config.Labels "konsul.modules"}}' "$image" 2>/dev/null) &&
   [[ -z $made_from || $made_from == "$modules" ]]; then

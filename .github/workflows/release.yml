@@ -1,4 +1,4 @@
-# Publishes a version when its tag is pushed. tools/go.mod pins GoReleaser and govulncheck.
+# Publishes a version when its tag is pushed. The modules in tools/ pin GoReleaser and govulncheck.
 # actions/attest signs the provenance of its subject or, with sbom-path, its SBOM.
 name: release
 on:
@@ -17,7 +17,7 @@ jobs:
         with: {persist-credentials: false}
       - uses: actions/setup-go@d35c59abb061a4a6fb18e82ac0862c26744d6ab5 # v5.5.0
         # The newest patch release has the security fixes of the standard library.
-        with: {go-version: "1.26", check-latest: true, cache: false}
+        with: {go-version: "1.27", check-latest: true, cache: false}
       - run: .ci/run vulns
       - run: make test test-e2e
       - run: sudo -E env "PATH=$PATH" .ci/run package
@@ -68,7 +68,7 @@ jobs:
       - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
         with: {fetch-depth: 0, persist-credentials: false}
       - uses: actions/setup-go@d35c59abb061a4a6fb18e82ac0862c26744d6ab5 # v5.5.0
-        with: {go-version: "1.26", check-latest: true, cache: false}
+        with: {go-version: "1.27", check-latest: true, cache: false}
       - uses: anchore/sbom-action/download-syft@e22c389904149dbc22b58101806040fa8d37a610 # v0.24.0
       - id: image
         env: {GITHUB_TOKEN: "${{ github.token }}"}

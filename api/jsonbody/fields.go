@@ -2,12 +2,11 @@ package jsonbody
 
 import (
 	"bytes"
+	"encoding/json/jsontext"
 	"errors"
 	"io"
 	"strconv"
 	"sync"
-
-	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/neogan74/konsul/service/apierror"
 )

@@ -9,15 +9,14 @@ package jsonbody
 
 import (
 	"bytes"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	"errors"
 	"fmt"
 	"io"
 	"mime"
 	"reflect"
 	"strings"
-
-	"github.com/go-json-experiment/json"
-	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/client/wire"

@@ -2,10 +2,9 @@ package native
 
 import (
 	"cmp"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	"net/http"
-
-	"github.com/go-json-experiment/json"
-	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/jsonbody"

@@ -1,11 +1,10 @@
 package native
 
 import (
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"strconv"
-
-	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/internal/kvjson"
@@ -208,7 +207,7 @@ func operandOf(in *wire.Compare) (text wire.Text, isString bool) {
 	if in.Bytes != nil {
 		return in.Bytes, true
 	}
-	if jsontext.Value(in.Value).Kind() != '"' {
+	if in.Value.Kind() != '"' {
 		return wire.Text(in.Value), false
 	}
 	text, _ = jsontext.AppendUnquote([]byte{}, in.Value) // the decoder has validated it

@@ -1,7 +1,7 @@
 // The etcd server of the benchmark. `make bench` builds it as bin/etcd.
 module github.com/neogan74/konsul/bench/etcdserver
 
-go 1.26.0
+go 1.27.0
 
 tool go.etcd.io/etcd/server/v3
 

@@ -3,8 +3,8 @@ package catalog
 import (
 	"context"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/consul/edit"

@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/google/uuid"
+	"github.com/google/uuid" // the standard library has no name-based UUIDs
 	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/internal/disk/filesys"

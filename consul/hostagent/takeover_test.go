@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
@@ -62,7 +62,7 @@ func TestTheTokenOfAFleetMovesNoInstance(t *testing.T) {
 		h := f.startHost("a")
 		web, _ := f.token(webRules, 0)
 		h.register("web", as(web)...)
-		for i, id := range []string{uuid.NewString(), f.nodeID("a")} {
+		for i, id := range []string{uuid.New().String(), f.nodeID("a")} {
 			assert.Equal(t, 409, f.takeOver(id))
 			h.stop()
 			time.Sleep(13 * time.Second)
@@ -82,7 +82,7 @@ func TestTheTokenOfAFleetMovesNoInstance(t *testing.T) {
 
 func TestAnExternalNodeMovesOnlyWithThePermissionOfItsServices(t *testing.T) {
 	run(t, options{acl: true}, func(t *testing.T, f *fleet) {
-		id := uuid.NewString()
+		id := uuid.New().String()
 		f.do("PUT", "/v1/catalog/register", `{"Node":"a","ID":"`+id+`","Address":"192.0.2.1"}`).Want(200)
 		f.place("web", command.MaxParts+2)
 		other, _ := f.token(`{"checks":"write","keys":{"":"read"},"services":{"db":"write"}}`, 0)

@@ -13,8 +13,7 @@ import (
 	"slices"
 	"strings"
 	"time"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/internal/security/acl"
@@ -140,7 +139,9 @@ func (a *aclCopier) reportUnrecorded() {
 	for _, label := range slices.Sorted(maps.Keys(a.here)) {
 		id, isToken := strings.CutPrefix(label, tokenLabel)
 		_, isKnown := a.records[label]
-		if isToken && !isKnown && !a.inConsul[label] && uuid.Validate(id) == nil {
+		_, err := uuid.Parse(id)
+		isUUID := err == nil
+		if isToken && isUUID && !isKnown && !a.inConsul[label] {
 			a.report.Differences.add(label, "it is valid here, and neither Consul nor the state file has it; "+
 				"if it was deleted in Consul, run `konsul acl token delete "+id+"`")
 		}

@@ -3,8 +3,7 @@ package v1
 import (
 	"encoding/binary"
 	"time"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"github.com/neogan74/konsul/consul/catalog"
 	"github.com/neogan74/konsul/internal/persistence/record"

@@ -7,8 +7,7 @@ import (
 	"iter"
 	"slices"
 	"strings"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/fsm/command"
@@ -63,7 +62,7 @@ func setDistinctID(state *registry.State, s *record.Service) {
 			return
 		}
 	}
-	s.LocalId = uuid.NewString()
+	s.LocalId = uuid.New().String()
 }
 
 // Heartbeat restarts the TTL of an instance, if it has one. It needs write access to the service.

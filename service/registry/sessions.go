@@ -4,8 +4,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"time"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/record"
@@ -118,7 +117,7 @@ func NewID(c *request.Caller, kind string) string {
 		sum := sha256.Sum256([]byte("konsul " + kind + " " + key))
 		return uuid.UUID(sum[:16]).String()
 	}
-	return uuid.NewString()
+	return uuid.New().String()
 }
 
 // Renew restarts the TTL of a session and returns it; 0 = the session has none. Error:

@@ -2,12 +2,11 @@ package document
 
 import (
 	"context"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"net/http"
 	"time"
-
-	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/jsonbody"

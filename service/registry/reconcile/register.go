@@ -6,8 +6,8 @@ import (
 	"net"
 	"slices"
 	"strings"
+	"uuid"
 
-	"github.com/google/uuid"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/fsm"

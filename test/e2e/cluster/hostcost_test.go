@@ -15,8 +15,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/client/apicall"
@@ -163,7 +163,7 @@ func (f *fleet) runHost(ctx context.Context, i int, servers []string) error {
 	defer c.CloseIdleConnections()
 	name, registered, idle := fmt.Sprint("host", i), 0, false
 	renewal := hostapi.HostRenewal{
-		ID:          uuid.NewString(),
+		ID:          uuid.New().String(),
 		Address:     fmt.Sprintf("10.0.%d.%d", i/250, i%250+1),
 		RemoveAfter: wire.Duration(72 * time.Hour),
 	}

@@ -2,12 +2,12 @@ package cli
 
 import (
 	"context"
+	"encoding/json/v2"
 	"fmt"
 	"io"
 	"reflect"
 	"strings"
 
-	"github.com/go-json-experiment/json"
 	"github.com/spf13/cobra"
 	"go.yaml.in/yaml/v3"
 

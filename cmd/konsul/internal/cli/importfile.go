@@ -4,12 +4,11 @@ import (
 	"bufio"
 	"bytes"
 	"encoding/json"
+	jsonv2 "encoding/json/v2"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
-
-	jsonv2 "github.com/go-json-experiment/json"
 )
 
 // importDocument returns the document in r in the format of /import. A JSON array is the output of

@@ -2,11 +2,10 @@ package cli
 
 import (
 	"cmp"
+	"encoding/json/v2"
 	"errors"
 	"fmt"
 	"strings"
-
-	"github.com/go-json-experiment/json"
 )
 
 // jsonProblem describes an error of json.Unmarshal without the names of Go types.

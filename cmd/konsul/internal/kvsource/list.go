@@ -2,9 +2,9 @@ package kvsource
 
 import (
 	"encoding/json"
+	"encoding/json/jsontext"
 	"fmt"
 
-	"github.com/go-json-experiment/json/jsontext"
 	"go.yaml.in/yaml/v3"
 
 	"github.com/neogan74/konsul/client"
