@@ -115,7 +115,6 @@ func TestJSONLogIsJSON(t *testing.T) {
 }
 
 func TestTheLogOmitsRepeatedLines(t *testing.T) {
-	// Under the race detector, bubble.Test would leave the nodes of all other tests one processor.
 	synctest.Test(t, func(t *testing.T) {
 		var out strings.Builder
 		output := newLogOutput(program{stderr: &out})

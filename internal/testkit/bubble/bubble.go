@@ -9,7 +9,6 @@
 package bubble
 
 import (
-	"runtime"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -33,12 +32,6 @@ func Run(t *testing.T, name string, f func(*testing.T)) {
 // Serial runs f in a bubble. It panics if f leaves a goroutine behind.
 func Serial(t *testing.T, f func(*testing.T)) {
 	t.Helper()
-	if testkit.Race() {
-		// Go 1.26 runs all timers of a bubble in one context of the race detector, which can crash
-		// when two threads use it at once (go.dev/issue/78156). One processor avoids that, and the
-		// detector still finds races.
-		runtime.GOMAXPROCS(1)
-	}
 	synctest.Test(t, func(t *testing.T) {
 		// The clock stops after the last cleanup, and some goroutines end only with a timeout.
 		t.Cleanup(func() { time.Sleep(testkit.Timeout) })
