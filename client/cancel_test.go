@@ -64,8 +64,7 @@ func TestACancelledCallDoesNotMatchTheCauseOfItsContext(t *testing.T) {
 			for range tc.calls {
 				go func() { results <- tc.call(ctx, c) }()
 			}
-			time.Sleep(200 * time.Millisecond) // the batch is sent meanwhile
-			synctest.Wait()
+			synctest.Sleep(200 * time.Millisecond) // the batch is sent meanwhile
 			others := errors.Join(client.ErrNotApplied, client.ErrOutcomeUnknown, client.ErrNotFound,
 				x509.UnknownAuthorityError{})
 			cancel(fmt.Errorf("another call failed: %w", others))

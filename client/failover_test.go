@@ -256,8 +256,7 @@ func TestWatchesAndBlockingReadsFollowOnlyFromABadNode(t *testing.T) {
 			_, err := timedPut(c, client.IdempotencyKey("once"))
 			require.NoError(t, err)
 			for _, wait := range []time.Duration{1300 * time.Millisecond, time.Minute} {
-				time.Sleep(wait)
-				synctest.Wait()
+				synctest.Sleep(wait)
 				assert.Equal(t, tc.moves, second.count("/watch"))
 				assert.Equal(t, tc.moves, second.count("/kv/blocking"))
 			}

@@ -16,8 +16,6 @@ import (
 	"github.com/neogan74/konsul/raftstore"
 )
 
-func yes(b bool) *bool { return &b }
-
 func peerOf(t *testing.T, through *clustertest.Node, id string) cluster.Peer {
 	t.Helper()
 	for _, p := range through.Manager.Peers(testkit.Context(t)) {
@@ -85,7 +83,7 @@ func TestANodeThatShallNotVote(t *testing.T) {
 		first, n := c.Nodes[0], c.Add(0)
 		n.Join = nil
 		n.Start()
-		req := cluster.JoinRequest{NodeID: n.ID(), Address: n.Raft, APIAddress: n.API, Voter: yes(false)}
+		req := cluster.JoinRequest{NodeID: n.ID(), Address: n.Raft, APIAddress: n.API, Voter: new(false)}
 		if _, err := first.Manager.Join(testkit.Context(t), req); err != nil {
 			t.Fatal(err)
 		}
@@ -110,19 +108,19 @@ func TestANodeThatShallNotVote(t *testing.T) {
 		if _, err := first.Manager.Transfer(testkit.Context(t), n.ID()); !errors.Is(err, cluster.ErrNotVoter) {
 			t.Errorf("transfer to a node without a vote: %v", err)
 		}
-		req.Voter = yes(true)
+		req.Voter = new(true)
 		if _, err := first.Manager.Join(testkit.Context(t), req); err != nil {
 			t.Fatal(err)
 		}
 		c.WaitVoters(2, c.Nodes...)
-		req.Voter = yes(false)
+		req.Voter = new(false)
 		if _, err := first.Manager.Join(testkit.Context(t), req); err != nil {
 			t.Fatal(err)
 		}
 		if p := peerOf(t, c.Leader(), n.ID()); p.Voter {
 			t.Errorf("still votes: %+v", p)
 		}
-		own := cluster.JoinRequest{NodeID: first.ID(), Address: first.Raft, APIAddress: first.API, Voter: yes(false)}
+		own := cluster.JoinRequest{NodeID: first.ID(), Address: first.Raft, APIAddress: first.API, Voter: new(false)}
 		if _, err := first.Manager.Join(testkit.Context(t), own); !errors.Is(err, cluster.ErrLastVoter) {
 			t.Errorf("taking the last vote: %v", err)
 		}

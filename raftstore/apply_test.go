@@ -54,9 +54,7 @@ func TestQueueIsBounded(t *testing.T) {
 		var done, refused atomic.Int64
 		var wg sync.WaitGroup
 		for i := range 64 {
-			wg.Add(1)
-			go func() {
-				defer wg.Done()
+			wg.Go(func() {
 				_, err := leader.Store.Apply(ctx, raftstore.Own("test", raftstoretest.Set(fmt.Sprint(i), "v")))
 				switch {
 				case err == nil:
@@ -66,7 +64,7 @@ func TestQueueIsBounded(t *testing.T) {
 				default:
 					t.Errorf("unexpected: %v", err)
 				}
-			}()
+			})
 		}
 		wg.Wait()
 		if done.Load() == 0 || refused.Load() == 0 {

@@ -30,9 +30,7 @@ func clients(b *testing.B, n int, fn func(i int64) error) {
 	var wg sync.WaitGroup
 	b.ResetTimer()
 	for range n {
-		wg.Add(1)
-		go func() {
-			defer wg.Done()
+		wg.Go(func() {
 			for {
 				i := next.Add(1)
 				if i > int64(b.N) {
@@ -43,7 +41,7 @@ func clients(b *testing.B, n int, fn func(i int64) error) {
 					return
 				}
 			}
-		}()
+		})
 	}
 	wg.Wait()
 	b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "ops/s")

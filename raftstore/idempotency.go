@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 
 	"google.golang.org/protobuf/proto"
@@ -64,8 +65,7 @@ func (w *writer) readValues(ops []*command.Op, res *command.Result) error {
 
 // writtenBefore is the value that the last of some operations wrote to a key.
 func writtenBefore(ops []*command.Op, results []*command.OpResult, key []byte) (value []byte, written bool) {
-	for i := len(ops) - 1; i >= 0; i-- {
-		op := ops[i]
+	for i, op := range slices.Backward(ops) {
 		if op.Kind == command.Op_ADD && bytes.Equal(op.Key, key) {
 			return strconv.AppendInt(nil, results[i].Sum, 10), true
 		}

@@ -161,9 +161,7 @@ func TestForwardedProposalsGetTheirOwnResponses(t *testing.T) {
 		c.Leader()
 		var wg sync.WaitGroup
 		for i := range 300 {
-			wg.Add(1)
-			go func() {
-				defer wg.Done()
+			wg.Go(func() {
 				key := fmt.Sprint("key", i)
 				index, err := c.Nodes[i%3].Put(key, key)
 				if err != nil {
@@ -179,7 +177,7 @@ func TestForwardedProposalsGetTheirOwnResponses(t *testing.T) {
 				if kv, err := v.KV([]byte(key)); err != nil || kv.ModifyIndex != index || string(kv.Value) != key {
 					t.Errorf("%s, answered %d: %v, %v", key, index, kv, err)
 				}
-			}()
+			})
 		}
 		wg.Wait()
 		c.CheckEqual()

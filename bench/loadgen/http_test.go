@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"strconv"
@@ -38,9 +39,7 @@ func (s *store) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case r.URL.Path == "/batch/set":
 		var batch struct{ Items map[string]string }
 		json.Unmarshal(body, &batch)
-		for key, value := range batch.Items {
-			s.values[key] = value
-		}
+		maps.Copy(s.values, batch.Items)
 		io.WriteString(w, `{"modify_index":1}`)
 	case r.Method == http.MethodPut:
 		s.values[key] = string(body)

@@ -55,7 +55,7 @@ func filledNode(t *testing.T, value string, others int) *servertest.Server {
 	node := servertest.New(t)
 	_, err := node.Client().Register(t.Context(), client.Service{Name: "web", ID: "web-0", Address: value})
 	require.NoError(t, err)
-	for _, key := range strings.Fields("db/host db/password" + strings.Repeat(" other", others)) {
+	for key := range strings.FieldsSeq("db/host db/password" + strings.Repeat(" other", others)) {
 		_, err = node.Client().Put(t.Context(), key, []byte(value))
 		require.NoError(t, err)
 	}

@@ -36,7 +36,7 @@ func documentedNeeds(t *testing.T) map[string]string {
 	needs := map[string]string{}
 	tableRow := regexp.MustCompile("(?m)^\\| (`[A-Z]+ /v1/[^|]*) \\| ([^|]*) \\|")
 	for _, row := range tableRow.FindAllStringSubmatch(string(text), -1) {
-		for _, endpoint := range strings.Split(row[1], ", ") {
+		for endpoint := range strings.SplitSeq(row[1], ", ") {
 			needs[strings.Trim(endpoint, "`")] = strings.Trim(row[2], "`")
 		}
 	}

@@ -302,7 +302,7 @@ func Forgeries() []Forgery {
 		put("a deadline in a thousand years", keys.GoneKey("a", "b"),
 			&record.Lease{Deadline: 1 << 62, Indexed: 1 << 62}),
 		edit("an output too long", keys.KindLease, func(m proto.Message) {
-			m.(*record.Lease).Output = proto.String(strings.Repeat("x", command.MaxCheckOutput+1))
+			m.(*record.Lease).Output = new(strings.Repeat("x", command.MaxCheckOutput+1))
 		}),
 		put("a key of unknown kind", []byte("sys:unknown"), nil),
 		put("an empty key", keys.KVKey(nil), &record.KV{CreateIndex: 1, ModifyIndex: 1}),

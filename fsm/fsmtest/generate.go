@@ -6,8 +6,6 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
@@ -232,9 +230,9 @@ func (g *Generator) again(model *Model, op *command.Op) *command.Op {
 func (g *Generator) cas(model *Model, op *command.Op) *command.Op {
 	switch p := g.Rand.IntN(10); {
 	case p < 2:
-		op.Cas = proto.Uint64(model.Keys()[string(op.Key)].Modify)
+		op.Cas = new(model.Keys()[string(op.Key)].Modify)
 	case p < 3:
-		op.Cas = proto.Uint64(uint64(g.Rand.IntN(int(model.Index) + 1)))
+		op.Cas = new(uint64(g.Rand.IntN(int(model.Index) + 1)))
 	}
 	return op
 }

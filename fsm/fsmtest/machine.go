@@ -257,7 +257,7 @@ func DeletePrefix(prefix string) *command.Op {
 
 // CAS puts a condition on an operation.
 func CAS(op *command.Op, index uint64) *command.Op {
-	op.Cas = proto.Uint64(index)
+	op.Cas = new(index)
 	return op
 }
 

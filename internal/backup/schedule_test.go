@@ -220,8 +220,7 @@ func (s *site) lead(every time.Duration, change ...func(*Schedule)) (_ *Schedule
 }
 
 func pass(d time.Duration) {
-	time.Sleep(d)
-	synctest.Wait()
+	synctest.Sleep(d)
 }
 
 // write adds ten entries in each of n intervals.

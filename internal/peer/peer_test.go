@@ -71,15 +71,13 @@ func TestCallsManyAtATime(t *testing.T) {
 	ctx := testkit.Context(t)
 	var wg sync.WaitGroup
 	for i := range 500 {
-		wg.Add(1)
-		go func() {
-			defer wg.Done()
+		wg.Go(func() {
 			body := strings.Repeat("x", i)
 			got, err := c.Call(ctx, "server", l.Addr().String(), echo, []byte(body))
 			if err != nil || string(got) != "client:"+body {
 				t.Errorf("call %d: %d bytes, %v", i, len(got), err)
 			}
-		}()
+		})
 	}
 	wg.Wait()
 }

@@ -20,7 +20,7 @@ func (id *Identity) SetSkipped(list string) error {
 
 // SkippedEntries are the indexes in the list.
 func (id *Identity) SkippedEntries() (list []uint64) {
-	for _, s := range strings.Split(id.Skipped(), ",") {
+	for s := range strings.SplitSeq(id.Skipped(), ",") {
 		if n, err := strconv.ParseUint(s, 10, 64); err == nil {
 			list = append(list, n)
 		}

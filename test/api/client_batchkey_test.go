@@ -133,8 +133,7 @@ func TestCallsThatWentAloneKeepTheirKeysInABatch(t *testing.T) {
 				time.Sleep(60 * time.Millisecond) // its slot is free again
 			}
 			close(lose)
-			time.Sleep(time.Second)
-			synctest.Wait()
+			synctest.Sleep(time.Second)
 			require.EqualValues(t, 1, b.bulks.Load())
 			b.gets("n", "3", nil)()
 		})

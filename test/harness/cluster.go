@@ -2,6 +2,7 @@ package harness
 
 import (
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"net"
 	"os"
@@ -124,9 +125,7 @@ func (c *Cluster) add(i int) *Node {
 	if c.o.Prefix != nil {
 		n.prefix = c.o.Prefix(i)
 	}
-	for k, v := range c.o.Env {
-		n.env[k] = v
-	}
+	maps.Copy(n.env, c.o.Env)
 	n.env["KONSUL_HOST"], n.env["KONSUL_PORT"] = host, port
 	n.env["KONSUL_RAFT_BIND_ADDR"] = n.Raft
 	n.env["KONSUL_DATA_DIR"] = n.DataDir

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"math/rand/v2"
 	"slices"
@@ -216,9 +217,7 @@ func (l *Ledger) Acks() map[string]Ack {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	m := make(map[string]Ack, len(l.acked))
-	for k, a := range l.acked {
-		m[k] = a
-	}
+	maps.Copy(m, l.acked)
 	return m
 }
 
@@ -227,9 +226,7 @@ func (l *Ledger) Unknowns() map[string]string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	m := make(map[string]string, len(l.unknown))
-	for k, v := range l.unknown {
-		m[k] = v
-	}
+	maps.Copy(m, l.unknown)
 	return m
 }
 

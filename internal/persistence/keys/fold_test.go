@@ -21,7 +21,7 @@ func TestFold(t *testing.T) {
 			t.Errorf("Fold(%q) allocates %v times", want, n)
 		}
 	}
-	for r := rune(0); r < 2*foldEnd; r++ {
+	for r := range rune(2 * foldEnd) {
 		got := Fold(string(r))
 		if len(got) > len(string(r)) || Fold(got) != got || (unicode.IsPrint(r) && r != '/' && CheckName(got) != nil) {
 			t.Errorf("Fold(%q) = %q, which is longer, not folded or not a name", r, got)

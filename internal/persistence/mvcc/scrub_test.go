@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -123,10 +124,5 @@ func replaceByItself(t *testing.T, db *DB) {
 }
 
 func hasTable(eng *engineDir, is func(badger.TableInfo) bool) bool {
-	for _, t := range eng.Badger().Tables() {
-		if is(t) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(eng.Badger().Tables(), is)
 }

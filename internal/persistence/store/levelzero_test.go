@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -165,12 +166,7 @@ func fillMemtable(t *testing.T, s *Store, index uint64) uint64 {
 }
 
 func hasTable(d *Dir, is func(badger.TableInfo) bool) bool {
-	for _, t := range d.bdb.Tables() {
-		if is(t) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(d.bdb.Tables(), is)
 }
 
 // Badger's discard version is withdrawn even while the GC watermark cannot be written.

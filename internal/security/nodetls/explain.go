@@ -31,9 +31,8 @@ func (c *Credentials) explain(err error) error {
 // untrusted reports whether this end does not know the authority of the other's certificate, or the
 // other end has refused the certificate of this one.
 func untrusted(err error) bool {
-	var unknown x509.UnknownAuthorityError
 	var alert *net.OpError
-	if errors.As(err, &unknown) {
+	if _, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {
 		return true
 	}
 	if !errors.As(err, &alert) || alert.Op != "remote error" {

@@ -34,9 +34,8 @@ func isLocalFailure(err error) bool {
 	if dns, ok := errors.AsType[*net.DNSError](err); ok {
 		return !dns.IsNotFound // no name server responds
 	}
-	var roots x509.SystemRootsError
 	var authority x509.UnknownAuthorityError
-	if errors.As(err, &roots) {
+	if _, ok := errors.AsType[x509.SystemRootsError](err); ok {
 		return true
 	}
 	// Without root certificates every authority is unknown, whatever the service presents.

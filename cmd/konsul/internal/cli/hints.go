@@ -154,9 +154,8 @@ func flagHint(cmd *cobra.Command, name string) string {
 // unknownCommand improves cobra's error about an unknown command. It returns other errors as they
 // are.
 func unknownCommand(root *cobra.Command, args []string, err error) error {
-	var exit *ExitError
 	var typed string
-	if errors.As(err, &exit) {
+	if _, ok := errors.AsType[*ExitError](err); ok {
 		return err
 	}
 	if _, scanErr := fmt.Sscanf(err.Error(), "unknown command %q", &typed); scanErr != nil {
