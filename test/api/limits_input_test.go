@@ -87,6 +87,15 @@ func TestDecodedBodiesShareABudget(t *testing.T) {
 // headerFields returns n short lines of a header.
 func headerFields(n int) string { return strings.Repeat("A: b\r\n", n) }
 
+func TestAHeaderHasAtMost500Fields(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s := greedy(t, apitest.Config{})
+		const withHost = "GET /health/live HTTP/1.1\r\nHost: localhost\r\n"
+		require.Equal(t, 200, readStatus(apitest.Raw(t, s, withHost+headerFields(499)+"\r\n")))
+		require.Equal(t, 431, readStatus(apitest.Raw(t, s, withHost+headerFields(500)+"\r\n")))
+	})
+}
+
 func TestLargeHeadersShareABudget(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := greedy(t, apitest.Config{HTTP: api.Config{MaxMemory: 256 << 10}})

@@ -49,7 +49,9 @@ func silentConnections(a *attacker) { a.repeat(a.tooMany(), []byte("G")) }
 
 // unfinishedHeaders pauses after each connection, or parsing would take all processors.
 func unfinishedHeaders(a *attacker) {
-	header := []byte("GET /v1/status/leader HTTP/1.1\r\n" + strings.Repeat("a:\r\n", 4000))
+	// The header has 16 KB. With more than 500 fields, the server would refuse it at once.
+	field := "a:" + strings.Repeat("b", 29) + "\r\n"
+	header := []byte("GET /v1/status/leader HTTP/1.1\r\n" + strings.Repeat(field, 490))
 	a.connect(a.target.HTTP, 200, func(_ int, conn net.Conn) {
 		a.exchange(conn, header)
 		harness.Hold(a.t.Context(), time.Second)
