@@ -116,12 +116,12 @@ type Permissions struct {
 // Bootstrap creates the first management token of a cluster. It works once, and only for a
 // client on a node's own machine.
 func (a ACL) Bootstrap(ctx context.Context) (Token, error) {
-	return fetch[Token](ctx, a.client, &request{Method: http.MethodPost, Path: "/acl/bootstrap"})
+	return a.client.fetch[Token](ctx, &request{Method: http.MethodPost, Path: "/acl/bootstrap"})
 }
 
 // Self returns the permissions of the client's own token.
 func (a ACL) Self(ctx context.Context) (Permissions, error) {
-	return fetch[Permissions](ctx, a.client, getRequest("/acl/self"))
+	return a.client.fetch[Permissions](ctx, getRequest("/acl/self"))
 }
 
 // MarshalJSON writes the fields of the token, and its rules beside them, as the HTTP API does.
@@ -140,7 +140,7 @@ func (p *Permissions) UnmarshalJSON(b []byte) error {
 // Check reports whether a token may do something, and which rule decides.
 func (a ACL) Check(ctx context.Context, check AccessCheck) (AccessDecision, error) {
 	req := &request{Method: http.MethodPost, Path: "/acl/check", Document: check, Read: true}
-	return fetch[AccessDecision](ctx, a.client, req)
+	return a.client.fetch[AccessDecision](ctx, req)
 }
 
 // CreateToken creates a token. The result has the new secret, which cannot be read again. With
@@ -160,7 +160,7 @@ func (a ACL) CreateToken(ctx context.Context, s TokenSpec) (Token, error) {
 		Document: body,
 		Harmless: s.ID != "" && s.Secret != "",
 	}
-	return fetch[Token](ctx, a.client, req)
+	return a.client.fetch[Token](ctx, req)
 }
 
 // UpdateToken replaces the description and the policies of a token; ErrNotFound. The token keeps
@@ -171,7 +171,7 @@ func (a ACL) UpdateToken(ctx context.Context, id, description string, policies [
 		return Token{}, err
 	}
 	body := wire.TokenUpdate{Description: description, Policies: append([]string{}, policies...)}
-	return fetch[Token](ctx, a.client, &request{Method: http.MethodPut, Path: path, Document: body, Harmless: true})
+	return a.client.fetch[Token](ctx, &request{Method: http.MethodPut, Path: path, Document: body, Harmless: true})
 }
 
 // Tokens lists the tokens.
@@ -189,7 +189,7 @@ func (a ACL) Token(ctx context.Context, id string) (Token, error) {
 	if err != nil {
 		return Token{}, err
 	}
-	return fetch[Token](ctx, a.client, getRequest(path))
+	return a.client.fetch[Token](ctx, getRequest(path))
 }
 
 // RotateToken gives a token a new secret, which the result has. The old one is invalid from then
@@ -199,7 +199,7 @@ func (a ACL) RotateToken(ctx context.Context, id string) (Token, error) {
 	if err != nil {
 		return Token{}, err
 	}
-	return fetch[Token](ctx, a.client, &request{Method: http.MethodPost, Path: path + "/rotate"})
+	return a.client.fetch[Token](ctx, &request{Method: http.MethodPost, Path: path + "/rotate"})
 }
 
 // DeleteToken deletes a token. Its watches and waiting reads end. If it is the last token with its
@@ -229,12 +229,12 @@ func (a ACL) setPolicy(ctx context.Context, name string, body wire.PolicyRequest
 		return Policy{}, err
 	}
 	req := &request{Method: http.MethodPut, Path: path, Document: body, Harmless: true}
-	return fetch[Policy](ctx, a.client, req)
+	return a.client.fetch[Policy](ctx, req)
 }
 
 // Policies lists the policies.
 func (a ACL) Policies(ctx context.Context) ([]Policy, error) {
-	list, err := fetch[wire.PolicyList](ctx, a.client, getRequest("/acl/policies"))
+	list, err := a.client.fetch[wire.PolicyList](ctx, getRequest("/acl/policies"))
 	return list.Policies, err
 }
 
@@ -244,7 +244,7 @@ func (a ACL) Policy(ctx context.Context, name string) (Policy, error) {
 	if err != nil {
 		return Policy{}, err
 	}
-	return fetch[Policy](ctx, a.client, getRequest(path))
+	return a.client.fetch[Policy](ctx, getRequest(path))
 }
 
 // DeletePolicy deletes a policy that no token has.

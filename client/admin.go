@@ -26,7 +26,7 @@ type (
 func (a Admin) Health(ctx context.Context) (Health, error) {
 	req := &request{Method: http.MethodGet, Path: "/health", Read: true,
 		Accept: func(status int) bool { return status == http.StatusServiceUnavailable }}
-	return fetch[Health](ctx, a.client, req)
+	return a.client.fetch[Health](ctx, req)
 }
 
 // Live reports whether a node's process responds.

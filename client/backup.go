@@ -74,7 +74,7 @@ func (b Backups) Save(ctx context.Context, path string, o BackupOptions) (Backup
 // permission data: read.
 func (b Backups) List(ctx context.Context) (BackupList, error) {
 	// The node waits for its destination longer than the default timeout.
-	return fetch[BackupList](ctx, b.client, &request{
+	return b.client.fetch[BackupList](ctx, &request{
 		Method: http.MethodGet,
 		Path:   "/backups",
 		Read:   true,
@@ -100,7 +100,7 @@ func (b Backups) Restore(ctx context.Context, paths []string, o RestoreOptions) 
 func (b Backups) RestoreProgress(ctx context.Context) (RestoreProgress, error) {
 	req := getRequest("/restore")
 	req.NoRetry = true
-	return fetch[RestoreProgress](ctx, b.client, req)
+	return b.client.fetch[RestoreProgress](ctx, req)
 }
 
 // Download streams a backup from a node to w. After an error w may have a part of a backup, which

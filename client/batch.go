@@ -21,7 +21,7 @@ func (c *Client) BatchSet(ctx context.Context, items map[string][]byte, options 
 		return 0, err
 	}
 	req := &request{Method: http.MethodPost, Path: "/batch/set", Document: doc}
-	result, err := fetch[wire.BatchSet](ctx, c, req.applyWrite(options))
+	result, err := c.fetch[wire.BatchSet](ctx, req.applyWrite(options))
 	return result.ModifyIndex, err
 }
 
@@ -44,7 +44,7 @@ func (c *Client) BatchDelete(ctx context.Context, keys []string, options ...Writ
 	if err != nil {
 		return 0, err
 	}
-	result, err := fetch[wire.BatchDeleted](ctx, c, req.applyWrite(options))
+	result, err := c.fetch[wire.BatchDeleted](ctx, req.applyWrite(options))
 	return result.Deleted, err
 }
 

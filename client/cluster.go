@@ -62,18 +62,18 @@ func (c Cluster) Nodes(ctx context.Context) []*Client {
 
 // Status returns the cluster's status as a node sees it.
 func (c Cluster) Status(ctx context.Context) (Status, error) {
-	return fetch[Status](ctx, c.client, getRequest("/cluster/status"))
+	return c.client.fetch[Status](ctx, getRequest("/cluster/status"))
 }
 
 // Peers lists the nodes of the cluster.
 func (c Cluster) Peers(ctx context.Context) ([]Peer, error) {
-	result, err := fetch[wire.PeerList](ctx, c.client, getRequest("/cluster/peers"))
+	result, err := c.client.fetch[wire.PeerList](ctx, getRequest("/cluster/peers"))
 	return result.Peers, err
 }
 
 // Leader returns the leader; ErrNoLeader if there is none at the moment.
 func (c Cluster) Leader(ctx context.Context) (Leader, error) {
-	return fetch[Leader](ctx, c.client, getRequest("/cluster/leader"))
+	return c.client.fetch[Leader](ctx, getRequest("/cluster/leader"))
 }
 
 // Digest returns the digest of a node's state at an index, for which it waits; 0 = the newest. Use
@@ -83,17 +83,17 @@ func (c Cluster) Digest(ctx context.Context, at uint64) (Digest, error) {
 	if at > 0 {
 		req.setUint("at", at)
 	}
-	return fetch[Digest](ctx, c.client, req)
+	return c.client.fetch[Digest](ctx, req)
 }
 
 // Join adds a node to the cluster.
 func (c Cluster) Join(ctx context.Context, join JoinRequest) (JoinResult, error) {
-	return fetch[JoinResult](ctx, c.client, adminRequest("/cluster/join", join))
+	return c.client.fetch[JoinResult](ctx, adminRequest("/cluster/join", join))
 }
 
 // JoinTo makes a node join the cluster at these API addresses.
 func (c Cluster) JoinTo(ctx context.Context, addresses ...string) (JoinResult, error) {
-	return fetch[JoinResult](ctx, c.client, adminRequest("/cluster/join", map[string][]string{"join": addresses}))
+	return c.client.fetch[JoinResult](ctx, adminRequest("/cluster/join", map[string][]string{"join": addresses}))
 }
 
 // Leave removes a node from the cluster. A leader transfers leadership first.
@@ -109,7 +109,7 @@ func (c Cluster) Leave(ctx context.Context, nodeID string) error {
 // the id of the new leader, if the server reports it.
 func (c Cluster) Transfer(ctx context.Context, to string) (string, error) {
 	req := adminRequest("/cluster/transfer", wire.TransferRequest{To: to})
-	result, err := fetch[wire.Transferred](ctx, c.client, req)
+	result, err := c.client.fetch[wire.Transferred](ctx, req)
 	return result.LeaderID, err
 }
 
@@ -117,7 +117,7 @@ func (c Cluster) Transfer(ctx context.Context, to string) (string, error) {
 // the context bounds its time.
 func (c Cluster) Snapshot(ctx context.Context) (uint64, error) {
 	req := &request{Method: http.MethodPost, Path: "/cluster/snapshot", Document: map[string]string{}, NoTimeout: true}
-	result, err := fetch[wire.SnapshotTaken](ctx, c.client, req)
+	result, err := c.client.fetch[wire.SnapshotTaken](ctx, req)
 	return result.Index, err
 }
 

@@ -32,5 +32,5 @@ func (a Admin) Compact(ctx context.Context, o CompactOptions) (CompactResult, er
 		return CompactResult{}, errors.New("the prefix is not UTF-8: drop the history of a shorter prefix")
 	}
 	req := &request{Method: http.MethodPost, Path: "/admin/compact", Document: o, Extra: compactWait}
-	return fetch[CompactResult](ctx, a.client, req)
+	return a.client.fetch[CompactResult](ctx, req)
 }

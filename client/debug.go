@@ -34,7 +34,7 @@ func (a Admin) Config(ctx context.Context) ([]byte, error) {
 
 // LogLevel returns the level of one node's log. It needs cluster: write.
 func (a Admin) LogLevel(ctx context.Context) (string, error) {
-	out, err := fetch[wire.LogLevel](ctx, a.client, getRequest("/debug/log-level"))
+	out, err := a.client.fetch[wire.LogLevel](ctx, getRequest("/debug/log-level"))
 	return out.Level, err
 }
 

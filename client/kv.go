@@ -27,7 +27,7 @@ func (c *Client) Get(ctx context.Context, key string, options ...ReadOption) (En
 	}
 	req := &request{Method: http.MethodGet, Path: keyPath(key)}
 	req.BulkOp = kvproto.Op{Op: "get", Key: []byte(key)}
-	found, err := fetch[getResponse](ctx, c, req.applyRead(options))
+	found, err := c.fetch[getResponse](ctx, req.applyRead(options))
 	if err != nil {
 		return Entry{}, err
 	}
@@ -62,7 +62,7 @@ func (c *Client) Add(ctx context.Context, key string, delta int64, options ...Wr
 	req.BulkOp = kvproto.Op{Op: "add", Key: []byte(key), Delta: &delta}
 	req.set("key", key)
 	req.set("delta", strconv.FormatInt(delta, 10))
-	result, err := fetch[OpResult](ctx, c, req.applyWrite(options))
+	result, err := c.fetch[OpResult](ctx, req.applyWrite(options))
 	return result.Sum, err
 }
 
@@ -115,7 +115,7 @@ func (c *Client) put(ctx context.Context, key string, value []byte, options []Wr
 	}
 	req := &request{Method: http.MethodPut, Path: keyPath(key), Body: value, ContentType: "application/octet-stream"}
 	req.BulkOp = kvproto.Op{Op: "set", Key: []byte(key), Value: value}
-	return fetch[PutResult](ctx, c, req.applyWrite(options))
+	return c.fetch[PutResult](ctx, req.applyWrite(options))
 }
 
 // Delete removes a key and reports whether it existed. Options: CAS, Message, IdempotencyKey,
@@ -155,7 +155,7 @@ func (c *Client) DeleteAll(ctx context.Context, options ...WriteOption) (int, er
 }
 
 func (c *Client) deleteMany(ctx context.Context, req *request) (int, error) {
-	result, err := fetch[wire.PrefixDeleted](ctx, c, req)
+	result, err := c.fetch[wire.PrefixDeleted](ctx, req)
 	if err == nil && req.Meta != nil {
 		req.Meta.AtLeast = result.AtLeast
 	}

@@ -128,5 +128,5 @@ func (c Changes) Log(ctx context.Context, o LogOptions, options ...ReadOption) (
 	if o.Limit != 0 {
 		req.set("limit", strconv.Itoa(o.Limit))
 	}
-	return fetch[Log](ctx, c.client, req)
+	return c.client.fetch[Log](ctx, req)
 }

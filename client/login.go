@@ -20,7 +20,7 @@ type (
 // neither uses nor changes the client's own token. With Config.LoginRule a client logs in by
 // itself.
 func (a ACL) Login(ctx context.Context, rule, jwt string) (Token, error) {
-	return fetch[Token](ctx, a.client.WithToken(""), (*request)(apicall.LoginRequest(rule, jwt)))
+	return a.client.WithToken("").fetch[Token](ctx, (*request)(apicall.LoginRequest(rule, jwt)))
 }
 
 // Logout is DeleteToken for the client's own token, and needs no permission. It returns
@@ -38,7 +38,7 @@ func (a ACL) SetLoginRule(ctx context.Context, name string, rule LoginRule) (Nam
 	if err != nil {
 		return NamedLoginRule{}, err
 	}
-	return fetch[NamedLoginRule](ctx, a.client, &request{
+	return a.client.fetch[NamedLoginRule](ctx, &request{
 		Method:   http.MethodPut,
 		Path:     path,
 		Document: rule,
@@ -48,7 +48,7 @@ func (a ACL) SetLoginRule(ctx context.Context, name string, rule LoginRule) (Nam
 
 // LoginRules lists the login rules.
 func (a ACL) LoginRules(ctx context.Context) ([]NamedLoginRule, error) {
-	list, err := fetch[wire.LoginRuleList](ctx, a.client, getRequest("/acl/login-rules"))
+	list, err := a.client.fetch[wire.LoginRuleList](ctx, getRequest("/acl/login-rules"))
 	return list.Rules, err
 }
 
@@ -58,7 +58,7 @@ func (a ACL) LoginRule(ctx context.Context, name string) (NamedLoginRule, error)
 	if err != nil {
 		return NamedLoginRule{}, err
 	}
-	return fetch[NamedLoginRule](ctx, a.client, getRequest(path))
+	return a.client.fetch[NamedLoginRule](ctx, getRequest(path))
 }
 
 // DeleteLoginRule deletes a login rule, revokes its tokens and ends their sessions.

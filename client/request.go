@@ -18,7 +18,7 @@ func (c *Client) call(ctx context.Context, req *request, out any) error {
 }
 
 // fetch is Client.call for a response of type T.
-func fetch[T any](ctx context.Context, c *Client, req *request) (result T, err error) {
+func (c *Client) fetch[T any](ctx context.Context, req *request) (result T, err error) {
 	err = c.call(ctx, req, &result)
 	return result, err
 }

@@ -157,7 +157,7 @@ func (c Changes) CanUndoDeletion(ctx context.Context, prefix string) (bool, erro
 	req := &request{Method: http.MethodDelete, Path: "/kv", Read: true, NoTimeout: true}
 	req.set("prefix", prefix)
 	req.set("dry_run", "true")
-	plan, err := fetch[wire.DeletionPlan](ctx, c.client, req)
+	plan, err := c.client.fetch[wire.DeletionPlan](ctx, req)
 	return plan.Undoable, err
 }
 

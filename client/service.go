@@ -102,7 +102,7 @@ func (c *Client) register(ctx context.Context, s Service, options ...WriteOption
 		return RegisterResult{}, err
 	}
 	req := &request{Method: http.MethodPut, Path: path, Document: s.wire()}
-	return fetch[RegisterResult](ctx, c, req.applyWrite(options))
+	return c.fetch[RegisterResult](ctx, req.applyWrite(options))
 }
 
 // Heartbeat renews the TTL of an instance; id "" = the name. ErrServiceExpired: the TTL has passed,
@@ -121,7 +121,7 @@ func (c *Client) heartbeat(ctx context.Context, name, id string, meta *Meta, hed
 	req := &request{Method: http.MethodPut, Path: path + "/heartbeat", Harmless: true, Meta: (*apicall.Meta)(meta)}
 	req.Hedged = hedged
 	req.setID(id)
-	return fetch[wire.Renewed](ctx, c, req)
+	return c.fetch[wire.Renewed](ctx, req)
 }
 
 // Deregister removes one instance; id "" = the name. ErrServiceNotFound if there is none.

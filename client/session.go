@@ -58,7 +58,7 @@ func (c *Client) CreateSession(ctx context.Context, s SessionSpec, options ...Wr
 		doc.LockDelay = new(wire.Duration(max(s.LockDelay, 0)))
 	}
 	req := &request{Method: http.MethodPost, Path: "/sessions", Document: doc}
-	return fetch[Session](ctx, c, req.applyWrite(options))
+	return c.fetch[Session](ctx, req.applyWrite(options))
 }
 
 // RenewSession renews the TTL of a session; ErrSessionNotFound if it has ended.
@@ -105,7 +105,7 @@ func (c *Client) EndLockDelays(ctx context.Context, prefix string) (int, error) 
 func (c *Client) endLockDelays(ctx context.Context, parameter, value string) (int, error) {
 	req := &request{Method: http.MethodDelete, Path: "/lock-delays"}
 	req.set(parameter, value)
-	result, err := fetch[wire.LockDelaysEnded](ctx, c, req)
+	result, err := c.fetch[wire.LockDelaysEnded](ctx, req)
 	return int(result.Ended), err
 }
 
@@ -115,7 +115,7 @@ func (c *Client) Session(ctx context.Context, id string, options ...ReadOption) 
 	if err != nil {
 		return Session{}, err
 	}
-	return fetch[Session](ctx, c, getRequest(path).applyRead(options))
+	return c.fetch[Session](ctx, getRequest(path).applyRead(options))
 }
 
 // Sessions lists the sessions.

@@ -181,7 +181,7 @@ func (t *Txn) Commit(ctx context.Context, options ...WriteOption) (TxnResult, er
 	if !slices.ContainsFunc(t.then, goesAlone) && !slices.ContainsFunc(t.els, goesAlone) {
 		req.BulkOp = kvproto.Op{Op: "txn", Txn: txn}
 	}
-	result, err := fetch[TxnResult](ctx, t.client, req.applyWrite(options))
+	result, err := t.client.fetch[TxnResult](ctx, req.applyWrite(options))
 	if err != nil || result.Succeeded {
 		return result, err
 	}
@@ -198,7 +198,7 @@ func (t *Txn) Commit(ctx context.Context, options ...WriteOption) (TxnResult, er
 // replaces the message in the document.
 func (c *Client) CommitJSON(ctx context.Context, doc []byte, options ...WriteOption) (TxnResult, error) {
 	req := &request{Method: "POST", Path: "/txn", Body: doc, ContentType: "application/json"}
-	return fetch[TxnResult](ctx, c, req.applyWrite(options))
+	return c.fetch[TxnResult](ctx, req.applyWrite(options))
 }
 
 func (t *Txn) protobuf() (txn *kvproto.Txn, err error) {

@@ -49,7 +49,7 @@ func (m *Manager) join(ctx context.Context, req JoinRequest) (JoinResponse, erro
 	} else if req.ClusterID != "" && req.ClusterID != own {
 		return JoinResponse{}, wrongCluster(req.ClusterID, own)
 	}
-	resp, err := onLeader(ctx, m, methodJoin, req, true, m.leader.join)
+	resp, err := m.onLeader(ctx, methodJoin, req, true, m.leader.join)
 	if errors.Is(err, raftstore.ErrNoLeader) {
 		return resp, m.members.explainNoLeader(req, err)
 	}

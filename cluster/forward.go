@@ -29,7 +29,7 @@ func leading[Req, Resp any](
 //
 // An idempotent operation is also repeated after an attempt that may have taken effect. The outcome
 // of every later error is then unknown, because a refusal says nothing about the earlier attempt.
-func onLeader[Req, Resp any](ctx context.Context, m *Manager, method uint16, req Req, idempotent bool,
+func (m *Manager) onLeader[Req, Resp any](ctx context.Context, method uint16, req Req, idempotent bool,
 	here func(context.Context, Req) (Resp, error)) (Resp, error) {
 	var nothing Resp
 	if m.store.Removed() {
@@ -43,7 +43,7 @@ func onLeader[Req, Resp any](ctx context.Context, m *Manager, method uint16, req
 	unknown := false
 	for {
 		changed := m.store.LeaderChanges()
-		resp, err := tryLeader(ctx, m, method, req, here)
+		resp, err := m.tryLeader(ctx, method, req, here)
 		if err == nil {
 			return resp, nil
 		}
@@ -58,7 +58,7 @@ func onLeader[Req, Resp any](ctx context.Context, m *Manager, method uint16, req
 }
 
 // tryLeader makes one attempt at the node that this one considers the leader.
-func tryLeader[Req, Resp any](ctx context.Context, m *Manager, method uint16, req Req,
+func (m *Manager) tryLeader[Req, Resp any](ctx context.Context, method uint16, req Req,
 	here func(context.Context, Req) (Resp, error)) (Resp, error) {
 	var nothing Resp
 	if m.store.IsLeader() {

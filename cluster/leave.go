@@ -20,13 +20,13 @@ func (m *Manager) Leave(ctx context.Context, id string) error {
 	if id == "" {
 		return &InvalidError{Field: "id", Why: "is empty"}
 	}
-	_, err := onLeader(ctx, m, methodLeave, idRequest{ID: id}, false, m.leader.leave)
+	_, err := m.onLeader(ctx, methodLeave, idRequest{ID: id}, false, m.leader.leave)
 	if !errors.Is(err, raftstore.ErrOutcomeUnknown) {
 		return err
 	}
 	// The attempt may have succeeded; then the next one does not find the member.
 	for tries := 0; tries < 3 && errors.Is(err, raftstore.ErrOutcomeUnknown); tries++ {
-		_, err = onLeader(ctx, m, methodLeave, idRequest{ID: id}, false, m.leader.leave)
+		_, err = m.onLeader(ctx, methodLeave, idRequest{ID: id}, false, m.leader.leave)
 	}
 	if err == nil || m.showsRemoval(id, err) {
 		return nil

@@ -14,7 +14,7 @@ import (
 // Errors: ErrUnknownMember; ErrNotVoter; ErrLastVoter (there is no other voter); ErrTransferFailed
 // (this leader still leads); and those of raftstore.Store.Apply.
 func (m *Manager) Transfer(ctx context.Context, to string) (string, error) {
-	resp, err := onLeader(ctx, m, methodTransfer, idRequest{ID: to}, false, m.leader.transfer)
+	resp, err := m.onLeader(ctx, methodTransfer, idRequest{ID: to}, false, m.leader.transfer)
 	return resp.ID, err
 }
 
@@ -66,7 +66,7 @@ func (l *leader) handOver(ctx context.Context, to string) (string, error) {
 // TakeSnapshot makes the leader take a Raft snapshot now. Any node forwards it. It returns an index
 // that the snapshot includes. Errors: raftstore.ErrDiskFull.
 func (m *Manager) TakeSnapshot(ctx context.Context) (uint64, error) {
-	resp, err := onLeader(ctx, m, methodSnapshot, none{}, true, m.leader.snapshot)
+	resp, err := m.onLeader(ctx, methodSnapshot, none{}, true, m.leader.snapshot)
 	return resp.Index, err
 }
 

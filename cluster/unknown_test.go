@@ -37,7 +37,7 @@ func TestARefusalDoesNotHideAnEarlierAttempt(t *testing.T) {
 		m := &Manager{env: testEnv(Config{}), store: leads{&simStore{state: true}}}
 		m.time.forward = time.Second
 		next := raftstore.ErrOutcomeUnknown
-		_, err := onLeader(t.Context(), m, methodJoin, none{}, true, func(context.Context, none) (none, error) {
+		_, err := m.onLeader(t.Context(), methodJoin, none{}, true, func(context.Context, none) (none, error) {
 			err := next
 			next = raftstore.ErrNotLeader
 			return none{}, err

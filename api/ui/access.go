@@ -27,7 +27,7 @@ func accessPage(c *call) error {
 		if err != nil {
 			return err
 		}
-		d["Tokens"] = paginateSlice(c, all, d)
+		d["Tokens"] = c.paginateSlice(all, d)
 		d["LoginRules"], err = tokens.LoginRules(c.Context(), c.Caller())
 		if err != nil {
 			return err

@@ -37,7 +37,7 @@ func backupsPage(c *call) error {
 			return err
 		}
 	}
-	d["Backups"] = paginateSlice(c, list.Backups, d)
+	d["Backups"] = c.paginateSlice(list.Backups, d)
 	return c.page("backups", "Backups", d)
 }
 

@@ -124,7 +124,7 @@ func checksFailingFirst(all iter.Seq[*record.Check]) (_ iter.Seq[*record.Check],
 func (p *registryPage) checks(service string, all iter.Seq[*record.Check]) part[checkResult] {
 	sorted, _ := checksFailingFirst(all)
 	row := func(check *record.Check) checkResult { return p.resultOf(service, check) }
-	return paginate(p.c, "checks", sorted, row)
+	return p.c.paginate("checks", sorted, row)
 }
 
 // maxReasons bounds the checks that a row shows of an instance, and those of a node.

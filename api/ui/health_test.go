@@ -213,7 +213,7 @@ func TestAPageReadsAListOnlyToItsOwnEnd(t *testing.T) {
 	same := func(s record.Status) record.Status { return s }
 	sorted := failingFirst(slices.Values([]record.Status{warning, critical}), all,
 		tally{Total: 100_000, Warning: 1, Critical: 1}, same)
-	page := paginate(&call{params: url.Values{}}, "skip", sorted, same)
+	page := (&call{params: url.Values{}}).paginate("skip", sorted, same)
 	require.Equal(t, []record.Status{critical, warning, passing}, page.Rows[:3])
 	require.Less(t, read, pageSize)
 }

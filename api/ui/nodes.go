@@ -35,7 +35,7 @@ func nodesPage(c *call) error {
 	order := failing
 	order.Total++ // the passing nodes are not counted, and there may be some
 	found := seq.Where(failingFirst(v.FailingNodes(), v.Nodes(), order, p.nodeStatus), p.matchesNode)
-	return c.page("nodes", "Nodes", data{"Failing": failing, "Nodes": paginate(c, "skip", found, p.node)})
+	return c.page("nodes", "Nodes", data{"Failing": failing, "Nodes": c.paginate("skip", found, p.node)})
 }
 
 func (p *registryPage) matchesNode(n *record.Node) bool {

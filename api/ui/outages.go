@@ -116,7 +116,7 @@ func (p *registryPage) expired(name string) part[expiredInstance] {
 			}
 		}
 	}
-	return paginate(p.c, "expired", found, itself)
+	return p.c.paginate("expired", found, itself)
 }
 
 func dismiss(c *call) error {

@@ -196,7 +196,7 @@ type part[T any] struct {
 
 // paginate returns a page of a list. The parameter param has the number of items to skip. It reads
 // the list only to the end of the page, and calls row only for the items on it.
-func paginate[T, R any](c *call, param string, all iter.Seq[T], row func(T) R) (p part[R]) {
+func (c *call) paginate[T, R any](param string, all iter.Seq[T], row func(T) R) (p part[R]) {
 	from, _ := strconv.Atoi(c.get(param))
 	from = max(from, 0)
 	at := func(skip int) string {
@@ -224,8 +224,8 @@ func paginate[T, R any](c *call, param string, all iter.Seq[T], row func(T) R) (
 func itself[T any](item T) T { return item }
 
 // paginateSlice is paginate for the only list of a page. It adds the links to d.
-func paginateSlice[T any](c *call, all []T, d data) []T {
-	p := paginate(c, "skip", slices.Values(all), itself)
+func (c *call) paginateSlice[T any](all []T, d data) []T {
+	p := c.paginate("skip", slices.Values(all), itself)
 	d["Previous"] = p.Previous
 	d["Next"] = p.Next
 	return p.Rows

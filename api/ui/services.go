@@ -25,7 +25,7 @@ func servicesPage(c *call) error {
 	down, degraded := all.failing()
 	worstFirst := seq.Concat(slices.Values(down), slices.Values(degraded), all.passing)
 	found := seq.Where(worstFirst, newRegistryPage(c, v).matchesService)
-	return c.page("services", "Services", data{"Services": paginate(c, "skip", found, itself)})
+	return c.page("services", "Services", data{"Services": c.paginate("skip", found, itself)})
 }
 
 func (p *registryPage) matchesService(s serviceRow) bool {
@@ -72,7 +72,7 @@ func (p *registryPage) instances(notPassing, all iter.Seq[registrystate.Instance
 	t := countFailing(notPassing)
 	t.Total = total
 	found := seq.Where(failingFirst(notPassing, all, t, registrystate.Instance.Status), p.matchesInstance)
-	return data{"Tally": t, "Instances": paginate(p.c, "skip", found, p.describeInstance)}
+	return data{"Tally": t, "Instances": p.c.paginate("skip", found, p.describeInstance)}
 }
 
 func instancePage(c *call) error {

@@ -48,7 +48,7 @@ func readSessions(c *call, d data) error {
 		all = append(all, &session{Session: s, Left: c.left(deadline)})
 		return nil
 	})
-	all = paginateSlice(c, all, d)
+	all = c.paginateSlice(all, d)
 	for _, s := range all {
 		s.NodeName = c.nodeName(s.Node)
 		s.MayEnd = registry.MayEndSession(c.Caller(), s.Session, s.NodeName)

@@ -94,7 +94,7 @@ func (c *copier) acl(ctx context.Context, records map[string]copiedACL) error {
 	for _, warning := range plan.warnings { // last, because each host can have one
 		c.report.Differences.add(warning.Key, warning.Reason)
 	}
-	surveyList(ctx, c, "auth methods", "/v1/acl/auth-methods", func(l listed) string { return l.Name })
+	c.surveyList(ctx, "auth methods", "/v1/acl/auth-methods", func(l listed) string { return l.Name })
 	if err := a.removeGone(ctx, tokenLabel, &c.report.Tokens, c.to.ACL().DeleteToken); err != nil {
 		return err
 	}

@@ -44,30 +44,30 @@ func (c *copier) survey(ctx context.Context) {
 		c.report.leave("ACLs", "all tokens, roles and policies (--with-acl copies them)")
 	}
 	c.surveyDatacenters(ctx)
-	surveyList(ctx, c, "prepared queries", "/v1/query", func(l listed) string {
+	c.surveyList(ctx, "prepared queries", "/v1/query", func(l listed) string {
 		return cmp.Or(l.Name, "unnamed for service "+l.Service.Service)
 	})
-	surveyList(ctx, c, "sessions", "/v1/session/list", func(l listed) string {
+	c.surveyList(ctx, "sessions", "/v1/session/list", func(l listed) string {
 		return cmp.Or(l.Name, "unnamed") + " on " + l.Node
 	})
-	surveyList(ctx, c, "intentions", "/v1/connect/intentions", func(l listed) string {
+	c.surveyList(ctx, "intentions", "/v1/connect/intentions", func(l listed) string {
 		return l.SourceName + " to " + l.DestinationName
 	})
 	for _, kind := range configKinds {
-		surveyList(ctx, c, "config entries", "/v1/config/"+kind, func(l listed) string {
+		c.surveyList(ctx, "config entries", "/v1/config/"+kind, func(l listed) string {
 			return strings.TrimSuffix(kind+"/"+l.Name, "/")
 		})
 	}
-	surveyList(ctx, c, "peerings", "/v1/peerings", func(l listed) string { return l.Name })
+	c.surveyList(ctx, "peerings", "/v1/peerings", func(l listed) string { return l.Name })
 	for _, kind := range []string{"namespaces", "partitions"} {
-		surveyList(ctx, c, kind, "/v1/"+kind, func(l listed) string { return except(l.Name, "default") })
+		c.surveyList(ctx, kind, "/v1/"+kind, func(l listed) string { return except(l.Name, "default") })
 	}
 }
 
 func (c *copier) surveyDatacenters(ctx context.Context) {
 	const path = "/v1/catalog/datacenters"
 	own := c.origin.datacenter
-	surveyList(ctx, c, "other datacenters", path, func(name string) string {
+	c.surveyList(ctx, "other datacenters", path, func(name string) string {
 		own = cmp.Or(own, name) // the nearest is the first
 		return except(name, own)
 	})
@@ -103,7 +103,7 @@ func (c *copier) surveyChecks(in *instance) {
 
 // surveyList reports the elements of a list, except those whose name is "". It does not retry,
 // because Consul responds with 500 for a feature that is off.
-func surveyList[T any](ctx context.Context, c *copier, kind, path string, nameOf func(T) string) {
+func (c *copier) surveyList[T any](ctx context.Context, kind, path string, nameOf func(T) string) {
 	probe := c.from.probe()
 	err := probe.once(ctx, http.MethodGet, path, "", nil, func(in io.Reader) error {
 		return eachElement(in, func(element *T) error {

@@ -62,10 +62,10 @@ func LoadAgent(dataDir, configDir string, scripts bool) (*Definitions, error) {
 		return nil, err
 	}
 	l.reportLostTokens()
-	if err := readSaved(l, filepath.Join(dataDir, "services"), l.savedService); err != nil {
+	if err := l.readSaved(filepath.Join(dataDir, "services"), l.savedService); err != nil {
 		return nil, err
 	}
-	if err := readSaved(l, filepath.Join(dataDir, "checks"), l.savedCheck); err != nil {
+	if err := l.readSaved(filepath.Join(dataDir, "checks"), l.savedCheck); err != nil {
 		return nil, err
 	}
 	if err := l.finish(); err != nil {
@@ -81,7 +81,7 @@ func LoadAgent(dataDir, configDir string, scripts bool) (*Definitions, error) {
 
 // readSaved decodes each file of a directory, which may be missing. A malformed file is only a
 // problem, because Consul skips it, too.
-func readSaved[T any](l *loader, dir string, add func(conffile.Place, *T)) error {
+func (l *loader) readSaved[T any](dir string, add func(conffile.Place, *T)) error {
 	entries, err := os.ReadDir(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("reading Consul's data directory: %w; run the command as root", err)
@@ -158,7 +158,7 @@ func (l *loader) restoreResults(dir string) error {
 	for _, c := range slices.Concat(l.saved, l.nested, l.topLevel) {
 		byID[c.key.id] = c.check
 	}
-	return readSaved(l, dir, func(_ conffile.Place, saved *savedResult) {
+	return l.readSaved(dir, func(_ conffile.Place, saved *savedResult) {
 		check := byID[saved.CheckID]
 		status, known := record.ParseStatus(saved.Status)
 		expires := time.Unix(saved.Expires, 0)

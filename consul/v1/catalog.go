@@ -47,7 +47,7 @@ func (s *selection) takes(in registrystate.Instance, n *record.Node) bool {
 
 // nearest moves the elements on the node of the parameter near to the front. Konsul does not
 // measure distances between nodes.
-func nearest[T any](v *catalogView, s *selection, all iter.Seq[T], nodeOf func(T) string) iter.Seq[T] {
+func (v *catalogView) nearest[T any](s *selection, all iter.Seq[T], nodeOf func(T) string) iter.Seq[T] {
 	near := v.c.agent()
 	if s.near != "_agent" {
 		near = v.NodeNamed(s.near).GetId()
@@ -78,7 +78,7 @@ func (c *call) catalogDatacenters() error { return c.reply([]string{c.frontend.d
 func (c *call) catalogNodes() error {
 	wanted := c.selection()
 	return c.respondList(registrystate.Scope{Nodes: true}, func(v *catalogView, l *list) error {
-		for n := range nearest(v, &wanted, v.Nodes(), idOfNode) {
+		for n := range v.nearest(&wanted, v.Nodes(), idOfNode) {
 			n = complete(n)
 			if !wanted.takesNode(n) {
 				continue
@@ -165,7 +165,7 @@ func (c *call) respondInstances(add func(*catalogView, *list, *record.Node, regi
 	name := c.Param("name")
 	wanted := c.selection()
 	return c.respondList(registrystate.Scope{Service: name}, func(v *catalogView, l *list) error {
-		for in := range nearest(v, &wanted, v.instancesOf(name), nodeOfInstance) {
+		for in := range v.nearest(&wanted, v.instancesOf(name), nodeOfInstance) {
 			if n := v.node(in.Node); wanted.takes(in, n) {
 				if err := add(v, l, n, in); err != nil {
 					return err

@@ -58,7 +58,7 @@ func (c *call) healthState() error {
 			nodes = slices.Values(slices.SortedFunc(v.FailingNodes(), byName))
 			instances = v.Failing()
 		}
-		for n := range nearest(v, &wanted, nodes, idOfNode) {
+		for n := range v.nearest(&wanted, nodes, idOfNode) {
 			if !wanted.takesNode(complete(n)) {
 				continue
 			}

@@ -77,7 +77,7 @@ func (e *Engine) writable() error {
 }
 
 // read calls fn with a view that has every write that was acknowledged before.
-func read[T any](e *Engine, fn func(*mvcc.View) (T, error)) (T, error) {
+func (e *Engine) read[T any](fn func(*mvcc.View) (T, error)) (T, error) {
 	var none T
 	if e.isClosed() {
 		return none, mvcc.ErrClosed

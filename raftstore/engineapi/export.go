@@ -18,7 +18,7 @@ import (
 )
 
 // ExportData implements persistence.Exporter.
-func (e *Engine) ExportData() (map[string]any, error) { return read(e, export) }
+func (e *Engine) ExportData() (map[string]any, error) { return e.read(export) }
 
 func export(v *mvcc.View) (map[string]any, error) {
 	kv, odd := map[string]any{}, map[string]any{}

@@ -54,7 +54,7 @@ func (e *Engine) Get(key string) ([]byte, error) {
 	if err := keys.CheckKey([]byte(key)); err != nil {
 		return nil, err
 	}
-	return read(e, func(v *mvcc.View) ([]byte, error) {
+	return e.read(func(v *mvcc.View) ([]byte, error) {
 		kv, err := v.KV([]byte(key))
 		if err != nil {
 			return nil, err
@@ -71,7 +71,7 @@ func (e *Engine) Delete(key string) error { return e.write(deleteOp(key)) }
 
 // List implements persistence.Engine.
 func (e *Engine) List(prefix string) ([]string, error) {
-	return read(e, func(v *mvcc.View) ([]string, error) {
+	return e.read(func(v *mvcc.View) ([]string, error) {
 		names := []string{}
 		err := v.ScanKeys(keys.KVKey([]byte(prefix)), nil, func(stored []byte) error {
 			key, _ := keys.UserKey(stored)

@@ -19,12 +19,12 @@ func (e *Engine) GetService(name string) ([]byte, error) {
 	if err := keys.CheckName(name); err != nil {
 		return nil, fmt.Errorf("service: %w", err)
 	}
-	return read(e, func(v *mvcc.View) ([]byte, error) { return registry.Of(v).GetService(name) })
+	return e.read(func(v *mvcc.View) ([]byte, error) { return registry.Of(v).GetService(name) })
 }
 
 // ListServices implements persistence.Engine.
 func (e *Engine) ListServices() ([]string, error) {
-	return read(e, func(v *mvcc.View) ([]string, error) { return registry.Of(v).ServiceNames() })
+	return e.read(func(v *mvcc.View) ([]string, error) { return registry.Of(v).ServiceNames() })
 }
 
 // SetService implements persistence.Engine.

@@ -267,7 +267,7 @@ func TestUnfinishedHeadersShareTheBudget(t *testing.T) {
 
 // A header of tiny fields takes many times its size. It may also arrive with the previous request.
 func TestUnfinishedHeadersAreBounded(t *testing.T) {
-	unfinished := "GET / HTTP/1.1\r\n" + headerFields(600)
+	unfinished := "GET / HTTP/1.1\r\n" + headerFields(490)
 	for name, text := range map[string]string{"first": unfinished, "pipelined": rawGet("/health/live") + unfinished} {
 		bubble.Run(t, name, func(t *testing.T) {
 			s := greedy(t, apitest.Config{HTTP: api.Config{MaxMemory: 2 << 20}})

@@ -100,8 +100,8 @@ func TestUnreadSmallResponsesAreBounded(t *testing.T) {
 
 func TestUnreadResponsesKeepLargeHeadersInTheBudget(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		s := secure(t, apitest.Config{HTTP: api.Config{MaxMemory: 256 << 10}})
-		got, _ := drain(s.unreadStreams("10.0.0.66", 4, "\x40\x01a\x00"+strings.Repeat("\xbe", 1000)))
+		s := secure(t, apitest.Config{HTTP: api.Config{MaxMemory: 128 << 10}})
+		got, _ := drain(s.unreadStreams("10.0.0.66", 4, "\x40\x01a\x00"+strings.Repeat("\xbe", 490)))
 		require.Equal(t, 2, bytes.Count(got, []byte{0, 0, 4, resetFrame, 0}), "two headers fit into the quotas")
 	})
 }
@@ -116,7 +116,7 @@ func TestUnfinishedHeadersOverTLSAreBounded(t *testing.T) {
 			synctest.Wait()
 			return conn
 		}
-		other, first := begin("10.0.0.1", 2000), begin("10.0.0.66", 200)
+		other, first := begin("10.0.0.1", 490), begin("10.0.0.66", 200)
 		require.Greater(t, s.metric("konsul_http_memory_bytes"), 48e3)
 		for range 100 {
 			begin("10.0.0.66", 200)

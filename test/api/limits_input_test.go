@@ -98,16 +98,16 @@ func TestAHeaderHasAtMost500Fields(t *testing.T) {
 
 func TestLargeHeadersShareABudget(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		s := greedy(t, apitest.Config{HTTP: api.Config{MaxMemory: 256 << 10}})
+		s := greedy(t, apitest.Config{HTTP: api.Config{MaxMemory: 128 << 10}})
 		index := s.Put("/kv/k", "v").Want(200).Index()
-		blocking := fmt.Sprintf("GET /kv/k?index=%d HTTP/1.1\r\nHost: localhost\r\n%s\r\n", index, headerFields(1000))
+		blocking := fmt.Sprintf("GET /kv/k?index=%d HTTP/1.1\r\nHost: localhost\r\n%s\r\n", index, headerFields(490))
 		first := apitest.Raw(t, s, blocking)
 		testkit.Until(t, "the read to block", func() bool { return apitest.Metric(t, s, "konsul_http_waiting") == 1 })
 		require.Equal(t, 429, readStatus(apitest.Raw(t, s, blocking)))
 
 		// The server does not wait for the body of such a request.
 		unfinished := apitest.Raw(t, s,
-			"PUT /kv/k HTTP/1.1\r\nHost: localhost\r\nContent-Length: 9\r\n"+headerFields(1000)+"\r\n")
+			"PUT /kv/k HTTP/1.1\r\nHost: localhost\r\nContent-Length: 9\r\n"+headerFields(490)+"\r\n")
 		answer, err := io.ReadAll(unfinished)
 		require.NoError(t, err)
 		require.Contains(t, string(answer), "Connection: close")
@@ -121,7 +121,7 @@ func TestLargeHeadersShareABudget(t *testing.T) {
 func TestTheFieldsOfAnUnfinishedHeaderCount(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := greedy(t, apitest.Config{})
-		apitest.Raw(t, s, "GET / HTTP/1.1\r\n"+headerFields(1000))
+		apitest.Raw(t, s, "GET / HTTP/1.1\r\n"+headerFields(490))
 		testkit.Until(t, "the reservation", func() bool {
 			return apitest.Metric(t, s, "konsul_http_memory_bytes") > 64<<10
 		})
@@ -186,9 +186,9 @@ func TestAScanEndsWhenItsClientHasLeft(t *testing.T) {
 
 func TestAnnouncedTrailersCount(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		s := greedy(t, apitest.Config{HTTP: api.Config{MaxMemory: 256 << 10}})
+		s := greedy(t, apitest.Config{HTTP: api.Config{MaxMemory: 128 << 10}})
 		names := []string{}
-		for i := range 1000 {
+		for i := range 490 {
 			names = append(names, fmt.Sprint(i))
 		}
 		put := "PUT /kv/k HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\nTrailer: " +

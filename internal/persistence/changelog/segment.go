@@ -162,7 +162,7 @@ func (s *segment) changeBlocks() ([]changeBlock, error) {
 	if s.open != nil {
 		return slices.Clone(s.open.blocks), nil
 	}
-	return readList(s, changeDirectory, (*decoder).changeBlock)
+	return s.readList(changeDirectory, (*decoder).changeBlock)
 }
 
 // changes returns the changes of a block. If they are uncached, the caller may modify the list.
@@ -173,10 +173,10 @@ func (s *segment) changes(b changeBlock, uncached bool) ([]Change, error) {
 		return decodeList(bytes.Clone(s.open.pending), (*decoder).change)
 	}
 	if uncached {
-		list, _, err := readUncached(s, b.offset, (*decoder).change)
+		list, _, err := s.readUncached(b.offset, (*decoder).change)
 		return list, err
 	}
-	return readList(s, b.offset, (*decoder).change)
+	return s.readList(b.offset, (*decoder).change)
 }
 
 // keysFrom returns some of the next keys in order, beginning at f.From; none if there are no more.
@@ -187,7 +187,7 @@ func (s *segment) keysFrom(f Filter) ([]keyEntry, error) {
 	if s.open != nil {
 		return s.open.keysFrom(f), nil
 	}
-	blocks, err := readList(s, keyDirectory, (*decoder).keyBlock)
+	blocks, err := s.readList(keyDirectory, (*decoder).keyBlock)
 	if err != nil {
 		return nil, err
 	}
@@ -200,7 +200,7 @@ func (s *segment) keysFrom(f Filter) ([]keyEntry, error) {
 		if f.SkipNoise && b.kind == onlyNoise {
 			continue
 		}
-		entries, err := readList(s, b.offset, (*decoder).keyEntry)
+		entries, err := s.readList(b.offset, (*decoder).keyEntry)
 		if err != nil {
 			return nil, err
 		}
@@ -213,12 +213,12 @@ func (s *segment) keysFrom(f Filter) ([]keyEntry, error) {
 }
 
 // readList returns the items of the block at an offset. The caller holds mu.
-func readList[T any](s *segment, offset int64, item func(*decoder) T) ([]T, error) {
+func (s *segment) readList[T any](offset int64, item func(*decoder) T) ([]T, error) {
 	id := blockID{s.id, offset}
 	if list, ok := s.log.cache.get(id).([]T); ok {
 		return list, nil
 	}
-	list, memory, err := readUncached(s, offset, item)
+	list, memory, err := s.readUncached(offset, item)
 	if err == nil {
 		s.log.cache.put(id, cachedBlock{list, memory})
 	}
@@ -226,7 +226,7 @@ func readList[T any](s *segment, offset int64, item func(*decoder) T) ([]T, erro
 }
 
 // readUncached is readList without the cache. It also estimates the list's memory, in bytes.
-func readUncached[T any](s *segment, offset int64, item func(*decoder) T) (list []T, memory int, err error) {
+func (s *segment) readUncached[T any](offset int64, item func(*decoder) T) (list []T, memory int, err error) {
 	block, _, err := s.readBlock(offset)
 	if err == nil {
 		list, err = decodeList(block, item)
