@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"encoding/json"
+	"encoding/json/jsontext"
 	jsonv2 "encoding/json/v2"
 	"errors"
 	"fmt"
@@ -30,7 +31,7 @@ func importDocument(r io.Reader) (io.Reader, error) {
 		}
 		err = in.UnreadByte()
 		if err == nil && c == '[' {
-			return &consulExport{in: json.NewDecoder(in)}, nil
+			return &consulExport{in: jsontext.NewDecoder(in)}, nil
 		}
 		break
 	}
@@ -43,7 +44,7 @@ func importDocument(r io.Reader) (io.Reader, error) {
 // consulExport translates the output of `consul kv export` to a document for /import. Each key gets
 // a line of its own, so the line in an error is the number of the key.
 type consulExport struct {
-	in    *json.Decoder
+	in    *jsontext.Decoder
 	out   bytes.Buffer
 	count int
 	begun bool
@@ -81,16 +82,16 @@ func (x *consulExport) next() error {
 	if !x.begun {
 		x.begun = true
 		x.out.WriteString(`{"kv":{`)
-		_, err := x.in.Token() // the bracket
+		_, err := x.in.ReadToken() // the bracket
 		return err
 	}
-	if !x.in.More() {
+	if kind := x.in.PeekKind(); kind == jsontext.KindEndArray || kind == jsontext.KindInvalid {
 		x.ended = true
 		x.out.WriteString("}}")
-		if _, err := x.in.Token(); err != nil {
+		if _, err := x.in.ReadToken(); err != nil {
 			return fmt.Errorf("the array of keys is not complete: %w", err)
 		}
-		if _, err := x.in.Token(); !errors.Is(err, io.EOF) {
+		if _, err := x.in.ReadToken(); !errors.Is(err, io.EOF) {
 			return errors.New("unexpected data after the array of keys")
 		}
 		return nil
@@ -103,8 +104,7 @@ func (x *consulExport) next() error {
 		Namespace, Partition, Session       string
 		CreateIndex, ModifyIndex, LockIndex uint64
 	}
-	var element json.RawMessage
-	err := x.in.Decode(&element)
+	element, err := x.in.ReadValue()
 	if isReadError(err) {
 		return err
 	}
