@@ -67,10 +67,14 @@ func parse(start Place, src []byte, isJSON bool) (Object, error) {
 	if !isJSON {
 		return parseHCL(start, src)
 	}
-	// The offsets in the errors of a Decoder do not count from the start of the input.
+	// jsonParser expects valid JSON.
 	if bad, ok := errors.AsType[*json.SyntaxError](json.Unmarshal(src, new(json.RawMessage))); ok {
 		start.Line += bytes.Count(src[:max(bad.Offset-1, 0)], newline)
-		return nil, start.Errorf("invalid JSON: %w", bad)
+		reason := bad.Error()
+		if strings.HasPrefix(reason, badEscape) { // the rest quotes a part of the value
+			reason = badEscape
+		}
+		return nil, start.Errorf("invalid JSON: %s", reason)
 	}
 	p := jsonParser{Decoder: json.NewDecoder(bytes.NewReader(src)), src: src, at: start}
 	p.UseNumber()
@@ -81,6 +85,8 @@ func parse(start Place, src []byte, isJSON bool) (Object, error) {
 	}
 	return members, err
 }
+
+const badEscape = "invalid escape sequence"
 
 var newline = []byte("\n")
 
