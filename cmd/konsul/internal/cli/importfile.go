@@ -88,8 +88,12 @@ func (x *consulExport) next() error {
 	if kind := x.in.PeekKind(); kind == jsontext.KindEndArray || kind == jsontext.KindInvalid {
 		x.ended = true
 		x.out.WriteString("}}")
-		if _, err := x.in.ReadToken(); err != nil {
-			return fmt.Errorf("the array of keys is not complete: %w", err)
+		_, err := x.in.ReadToken()
+		if isReadError(err) {
+			return err
+		}
+		if err != nil {
+			return fmt.Errorf("the array of keys is not complete: %s", jsonProblem(err))
 		}
 		if _, err := x.in.ReadToken(); !errors.Is(err, io.EOF) {
 			return errors.New("unexpected data after the array of keys")
