@@ -43,3 +43,12 @@ func TestStoredKeysFoldNamesAndNotIDs(t *testing.T) {
 		}
 	}
 }
+
+// Package unicode decides which characters a name may have, and each version of Unicode adds some.
+// A node that lacks a character refuses a snapshot with it as damaged. So before a release moves
+// to a newer version, names must keep the characters of this one, or a rolling upgrade can fail.
+func TestNamesHaveTheCharactersOfUnicode17(t *testing.T) {
+	if unicode.Version != "17.0.0" {
+		t.Errorf("this Go has Unicode %s, so CheckName accepts names that release 0.1.0 refuses", unicode.Version)
+	}
+}
