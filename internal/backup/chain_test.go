@@ -67,13 +67,14 @@ func TestALongChainHasAllRecords(t *testing.T) {
 }
 
 // A restore reads all files of a chain at once. It needs one block of 64 KiB for each file and
-// little more, so that a chain of 1000 files does not exhaust the node's memory.
+// little more, so that a chain of 1000 files does not exhaust the node's memory. For an encrypted
+// file, package age keeps two more buffers of 64 KiB.
 func BenchmarkMemoryOfALongChain(b *testing.B) { readLongChains(b) }
 
 func readLongChains(t testing.TB) {
 	t.Helper()
 	readLongChain(t, nil, 100)
-	readLongChain(t, fileKeys(t), 180)
+	readLongChain(t, fileKeys(t), 244)
 }
 
 func readLongChain(t testing.TB, keys *encryption.FileKeys, maxKiB int64) {
