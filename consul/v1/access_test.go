@@ -273,8 +273,7 @@ func TestChecksOfAServiceToken(t *testing.T) {
 		{"10.0.0.1", `"GRPC":"h:1/10.0.0.1:1"`},
 		{"h", `"HTTP":"http://h/","Method":"POST"`}, {"h", `"HTTP":"http://h/","Body":"b"`},
 		{"h", `"HTTP":"http://h/","Header":{"A":["b"]}`},
-		{"169.254.169.254", `"HTTP":"http://169.254.169.254/"`},
-		{"::ffff:169.254.169.254", `"TCP":"[::ffff:169.254.169.254]:80"`},
+		{"224.0.0.1", `"HTTP":"http://224.0.0.1/"`}, {"::ffff:224.0.0.1", `"TCP":"[::ffff:224.0.0.1]:80"`},
 	} {
 		require.Contains(t, string(register(c[0], c[1], remote...).Want(403).Body), "checks: write", c)
 	}

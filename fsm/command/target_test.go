@@ -1,10 +1,33 @@
 package command_test
 
 import (
+	"net/netip"
 	"testing"
+
+	"github.com/stretchr/testify/assert"
 
 	"github.com/neogan74/konsul/fsm/command"
 )
+
+func TestMayConnect(t *testing.T) {
+	for _, c := range []struct {
+		addresses           []string
+		byName, byLocalhost bool // whether a target with such a host may connect to them
+	}{
+		{[]string{"10.0.0.1", "192.0.2.1", "::ffff:10.0.0.1", "2001:db8::1", "fd00::1"}, true, true},
+		{[]string{"127.0.0.1", "127.1.2.3", "::1", "::ffff:127.0.0.1"}, false, true},
+		{[]string{"0.0.0.0", "::", "::ffff:0.0.0.0"}, false, true},
+		{[]string{"169.254.169.254", "::ffff:169.254.169.254", "fe80::1", "fe80::1%eth0"}, false, false},
+		{[]string{"224.0.0.1", "::ffff:224.0.0.1", "ff02::1", "255.255.255.255"}, false, false},
+	} {
+		for _, address := range c.addresses {
+			ip := netip.MustParseAddr(address)
+			assert.Equal(t, c.byName, command.MayConnect("web.example", ip), "web.example is %s", ip)
+			assert.Equal(t, c.byLocalhost, command.MayConnect("localhost", ip), "localhost is %s", ip)
+			assert.Equal(t, c.byLocalhost, command.MayConnect(address, ip), "the target is %s", ip)
+		}
+	}
+}
 
 func TestShownTarget(t *testing.T) {
 	for target, want := range map[string]string{

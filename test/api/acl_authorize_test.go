@@ -66,7 +66,7 @@ func TestWritesAreRefusedAsAWhole(t *testing.T) {
 		{"DELETE", "/kv?all=true", "", `all keys below "": write`},
 		{
 			"PUT", "/services/web",
-			`{"address":"a","port":1,"checks":[{"ttl":"1s"},{"http":"http://169.254.169.254/"}]}`, `checks: write`,
+			`{"address":"a","port":1,"checks":[{"ttl":"1s"},{"http":"http://b/"}]}`, `checks: write`,
 		},
 		{"PUT", "/services/web", `{"address":"a","port":1,"checks":[{"tcp":"b:22"}]}`, `checks: write`},
 	} {

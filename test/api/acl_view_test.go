@@ -135,7 +135,7 @@ func TestAnImportRegistersNoChecksWithoutChecksWrite(t *testing.T) {
 	before := l.Published()
 	const first = `{"kv":{"a":"x"},` +
 		`"services":{"web":{"instances":[{"id":"1","address":"a","port":1,"checks":[{"ttl":"1s"}]}`
-	for _, check := range []string{`{"http":"http://169.254.169.254/"}`, `{"tcp":"localhost:22"}`} {
+	for _, check := range []string{`{"http":"http://b/"}`, `{"tcp":"localhost:22"}`} {
 		document := first + `,{"id":"2","address":"a","port":1,"checks":[` + check + `]}]}}}`
 		for _, target := range []string{"/import", "/import?dry_run=true"} {
 			a := s.Post(target, document, "X-Konsul-Token", data).Want(403, "forbidden")

@@ -274,7 +274,7 @@ func TestAFailureExplainsAReplacedLoopbackTarget(t *testing.T) {
 	for notes, want := range map[string]bool{"mine": false, "mine " + record.LoopbackReplaced: true} {
 		res := newProber().run(testkit.Context(t), &record.Check{
 			Kind:   record.Check_TCP,
-			Target: "127.0.0.1:1",
+			Target: testkit.Addr(t),
 			Notes:  notes,
 		})
 		require.Equal(t, want, strings.Contains(res.output, "konsul host-agent"), res.output)
@@ -297,13 +297,24 @@ func TestConfinedChecksRevealNothing(t *testing.T) {
 		check.Confined = true
 		require.Equal(t, "GET "+check.Target+": "+want, newProber().run(testkit.Context(t), check).output)
 	}
+}
 
-	// The name of a confined check has resolved to an address that it may not reach.
-	for _, addr := range []string{srv.Listener.Addr().String(), "169.254.169.254:80", "0.0.0.0:80"} {
-		_, err := dialTCP(testkit.Context(t), nil,
-			&record.Check{Kind: record.Check_TCP, Target: "web.example:80", Confined: true}, addr)
-		require.ErrorIs(t, err, errConfined, addr)
+// The name of a check resolves to the test's listener. TestMayConnect has the other addresses.
+func TestAConfinedCheckTestsTheResolvedAddress(t *testing.T) {
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	defer ln.Close()
+	dial := func(target string, confined bool) error {
+		check := &record.Check{Kind: record.Check_TCP, Target: target, Confined: confined}
+		conn, err := dialTCP(testkit.Context(t), nil, check, ln.Addr().String())
+		if err != nil {
+			return err
+		}
+		return conn.Close()
 	}
+	require.ErrorIs(t, dial("web.example:80", true), errConfined)
+	require.NoError(t, dial("web.example:80", false))
+	require.NoError(t, dial("localhost:80", true))
 }
 
 // The API of a node takes a request with Via for one from another machine.
