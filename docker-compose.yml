@@ -29,6 +29,8 @@ x-node: &node
     secret: {condition: service_completed_successfully}
 
 x-environment: &environment
+  # No tokens: only this machine and the containers of this file reach the API.
+  KONSUL_ACL_ENABLED: "false"
   KONSUL_RAFT_BIND_ADDR: 0.0.0.0:7000
   KONSUL_DNS_ADDR: 0.0.0.0:8600
   KONSUL_TLS_CLUSTER_KEY_FILE: /secret/cluster.key

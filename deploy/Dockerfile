@@ -23,7 +23,7 @@ COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/ca-certifica
 COPY --from=directories --chown=65532:65532 /empty/ /
 USER 65532:65532
 # Inside a container the API must listen on more than the loopback address to be reachable at all;
-# the published ports determine who reaches it.
+# a node therefore starts only with KONSUL_ACL_ENABLED set to true or false.
 ENV KONSUL_HOST=0.0.0.0 \
     KONSUL_DATA_DIR=/data \
     KONSUL_BACKUP_DIR=/backups

@@ -114,7 +114,9 @@ tls:
 
 # Tokens. Anyone who connects as a node gets all data without one, so tokens require the secret above.
 acl:
-  enabled: false                     # [KONSUL_ACL_ENABLED] true: every request needs a token that allows it
+  # true: every request needs a token that allows it. false: no request does. [KONSUL_ACL_ENABLED]
+  # You must choose one if http.host is not a loopback address.
+  # enabled: true
   # Becomes the first management token; empty: konsul acl bootstrap makes it. [KONSUL_ACL_BOOTSTRAP_TOKEN_FILE]
   bootstrap_token_file: ""
 

@@ -31,7 +31,7 @@ func TestTheClientNeedsNoCertificate(t *testing.T) {
 	t.Parallel()
 	servers, users := certstest.New(t), certstest.New(t)
 	own := servers.Node("node")
-	n := start(t, quickElection, "--persistence-enabled=false", "--host=0.0.0.0",
+	n := start(t, quickElection, "--persistence-enabled=false", "--host=0.0.0.0", "--acl-enabled=false",
 		"--tls-cert-file="+own.Cert, "--tls-key-file="+own.Key, "--tls-client-ca-file="+users.File)
 	n.put("a", "1")
 

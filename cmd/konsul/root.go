@@ -46,7 +46,7 @@ func rootCommand(p program, notify func()) *cobra.Command {
 		"  konsul agent --bootstrap-expect 3 --join node1:8500,node2:8500,node3:8500 \\\n" +
 		"    --host 0.0.0.0 --http-advertise-addr node1:8500 " +
 		"--raft-bind-addr 0.0.0.0:7000 --raft-advertise-addr node1:7000 \\\n" +
-		"    --tls-cluster-key-file cluster.key\n" +
+		"    --tls-cluster-key-file cluster.key --acl-enabled\n" +
 		"  KONSUL_LOG_FORMAT=json konsul agent"
 	root.AddCommand(agent, healthCommand())
 	root.AddCommand(hostAgentCommand(p, notify))

@@ -287,11 +287,13 @@ func TestWhatIsTaken(t *testing.T) {
 		"tokens and certificates": {
 			"--acl-enabled", "--tls-peer-cert-file=c", "--tls-peer-key-file=k", "--tls-peer-ca-file=a",
 		},
+		"everywhere, advertised": {
+			"--host=0.0.0.0", "--acl-enabled=false", "--join=a:1", "--http-advertise-addr=me:8500",
+		},
 		"tokens and the secret": {
 			"--acl-enabled", "--raft-bind-addr=10.0.0.1:7000", "--tls-cluster-key-file=s",
 		},
-		"everywhere, single node":               {"--host=0.0.0.0"},
-		"everywhere, advertised":                {"--host=0.0.0.0", "--join=a:1", "--http-advertise-addr=me:8500"},
+		"everywhere, single node":               {"--host=0.0.0.0", "--acl-enabled=false"},
 		"ports picked by the system":            {"--port=0", "--raft-bind-addr=127.0.0.1:0"},
 		"Raft open to others, with the secret":  {"--raft-bind-addr=10.0.0.1:7000", "--tls-cluster-key-file=s"},
 		"Raft open to others, and so asked for": {"--raft-bind-addr=10.0.0.1:7000", "--tls-insecure"},

@@ -175,8 +175,11 @@ const (
 
 // ACL configures access control by token.
 type ACL struct {
-	Enabled            bool   `key:"enabled" env:"KONSUL_ACL_ENABLED" doc:"every request needs a token that allows it, except what the policy anonymous allows"`
+	Enabled            bool   `key:"enabled" env:"KONSUL_ACL_ENABLED" doc:"every request needs a token that allows it, except what the policy anonymous allows; must be set to true or false if the API listens beyond loopback"`
 	BootstrapTokenFile string `key:"bootstrap_token_file" env:"KONSUL_ACL_BOOTSTRAP_TOKEN_FILE" doc:"file with a secret that becomes the first management token, if the cluster has no tokens yet; instead of konsul acl bootstrap"`
+	// Disabled is how a program writes `acl.enabled: false`, which differs from leaving the option
+	// out; see [Result.TokensDeclined].
+	Disabled bool `key:"-"`
 }
 
 // Metrics configures who may read the node's health and metrics.

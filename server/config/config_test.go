@@ -131,6 +131,7 @@ var needed = map[string][]string{
 	"tls.peer.ca_file":   {"KONSUL_TLS_PEER_CERT_FILE=c", "KONSUL_TLS_PEER_KEY_FILE=k"},
 	"tls.peer.mode":      {"KONSUL_TLS_CLUSTER_KEY_FILE=s"},
 
+	"http.host":                {"KONSUL_ACL_ENABLED=false"},
 	"acl.enabled":              {"KONSUL_TLS_CLUSTER_KEY_FILE=s"},
 	"acl.bootstrap_token_file": {"KONSUL_ACL_ENABLED=true", "KONSUL_TLS_CLUSTER_KEY_FILE=s"},
 	"audit.required":           {"KONSUL_AUDIT_FILE=a"},
@@ -331,7 +332,11 @@ func TestSampleFileStatesTheDefaults(t *testing.T) {
 	r, err := config.Load(config.Input{File: path})
 	require.NoError(t, err)
 	require.Equal(t, config.Default(), r.Config)
+	require.False(t, r.TokensDeclined(), "a copy of the sample makes no choice")
 	for _, o := range config.Options() {
+		if o.Key == "acl.enabled" {
+			continue
+		}
 		require.Equal(t, "file "+path, r.Source(o.Key), "%s is missing from the sample", o.Key)
 	}
 }

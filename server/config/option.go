@@ -45,6 +45,9 @@ func collect(t reflect.Type, prefix string, path []int) []Option {
 	var all []Option
 	for i := range t.NumField() {
 		f := t.Field(i)
+		if f.Tag.Get("key") == "-" { // only programs set it
+			continue
+		}
 		key := prefix + f.Tag.Get("key")
 		at := append(append([]int(nil), path...), i)
 		if f.Type.Kind() == reflect.Struct {

@@ -1,6 +1,9 @@
 package config
 
-import "net"
+import (
+	"net"
+	"strings"
+)
 
 // PeerSecured reports whether nodes authenticate each other.
 func (c *Config) PeerSecured() bool { return c.TLS.ClusterKeyFile != "" || c.TLS.Peer.CertFile != "" }
@@ -8,7 +11,8 @@ func (c *Config) PeerSecured() bool { return c.TLS.ClusterKeyFile != "" || c.TLS
 // PeerOpen reports whether other machines can connect to this node as a peer without
 // authentication.
 func (c *Config) PeerOpen() bool {
-	reachable := !c.InMemory() && !loopback(c.Raft.BindAddr) // an in-memory node has no Raft port
+	host, _, err := net.SplitHostPort(c.Raft.BindAddr)
+	reachable := err == nil && !Loopback(host) && !c.InMemory() // an in-memory node has no Raft port
 	acceptsPlainText := !c.PeerSecured() || c.TLS.Peer.Mode == PeerPermissive
 	return reachable && acceptsPlainText
 }
@@ -47,9 +51,7 @@ func (r *Result) checkPeerTLS(report reportFunc) {
 	}
 }
 
-// loopback reports whether only this machine can connect to a listener on addr.
-func loopback(addr string) bool {
-	host, _, err := net.SplitHostPort(addr)
-	ip := net.ParseIP(host)
-	return err != nil || host == "localhost" || (ip != nil && ip.IsLoopback())
+// Loopback reports whether only this machine can connect to a listener on host.
+func Loopback(host string) bool {
+	return host == "localhost" || net.ParseIP(strings.Trim(host, "[]")).IsLoopback()
 }

@@ -23,6 +23,9 @@ func (r *Result) Print(w io.Writer) error {
 			}
 		}
 		open = open[:len(sections)]
+		if o.Key == "acl.enabled" && r.TokensUndecided() { // read back, false would be a choice
+			name = "# " + name
+		}
 		line := fmt.Sprintf("%s%s: %s", indent(len(sections)), name, yamlValue(o.Get(&r.Config)))
 		fmt.Fprintf(&b, "%-44s # %s\n", line, r.sources[o.Key])
 	}

@@ -125,6 +125,9 @@ func (c *Cluster) add(i int) *Node {
 	if c.o.Prefix != nil {
 		n.prefix = c.o.Prefix(i)
 	}
+	if !net.ParseIP(host).IsLoopback() { // a Network; Env may still turn tokens on
+		n.env["KONSUL_ACL_ENABLED"] = "false"
+	}
 	maps.Copy(n.env, c.o.Env)
 	n.env["KONSUL_HOST"], n.env["KONSUL_PORT"] = host, port
 	n.env["KONSUL_RAFT_BIND_ADDR"] = n.Raft

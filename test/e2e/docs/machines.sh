@@ -37,6 +37,7 @@ start_cluster_on_machines() {
   for node in node{1,2,3}.example; do
     cat "$1" - <<END | ssh "$node" 'cat >>/etc/konsul/konsul.yaml && systemctl enable --now konsul'
 http: {host: 0.0.0.0, advertise_addr: "$node:8500"}
+acl: {enabled: false}
 raft:
   bind_addr: 0.0.0.0:7000
   advertise_addr: $node:7000
