@@ -2,6 +2,8 @@ package cluster
 
 import (
 	"context"
+
+	"github.com/neogan74/konsul/internal/logformat"
 )
 
 // Bootstrap handles POST /cluster/bootstrap, with which nodes without TLS form a cluster.
@@ -79,6 +81,9 @@ func checkBallot(b Ballot) error {
 func checkValue(v *BootstrapValue) error {
 	if v == nil || v.ClusterID == "" || len(v.Members) == 0 || len(v.Members) > maxBootstrapMembers {
 		return &InvalidError{Field: "value", Why: "needs a cluster id and members"}
+	}
+	if v.Format > logformat.Newest {
+		return &InvalidError{Field: "value", Why: "has a format of the log that this version does not read"}
 	}
 	for _, m := range v.Members {
 		if m.ID == "" || m.Address == "" {

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/neogan74/konsul/internal/failpoint"
+	"github.com/neogan74/konsul/internal/logformat"
 )
 
 // bootstrapper gives a node without state its cluster id. It agrees with other nodes on a new
@@ -127,7 +128,7 @@ func (b *bootstrapper) propose(ctx context.Context, e electorate) error {
 		if len(promised) < b.cfg.BootstrapExpect {
 			return nil
 		}
-		value = b.newValue(promised)
+		value = b.newValue(e, promised)
 	}
 	accepted, _, err := b.runPhase(ctx, e, BootstrapRequest{Phase: PhaseAccept, Ballot: ballot, Value: value})
 	if err != nil || len(accepted) < e.majority {
@@ -138,9 +139,17 @@ func (b *bootstrapper) propose(ctx context.Context, e electorate) error {
 }
 
 // newValue returns a new cluster of the nodes that have promised, preferring the smallest ids.
-func (b *bootstrapper) newValue(promised []BootstrapMember) *BootstrapValue {
+func (b *bootstrapper) newValue(e electorate, promised []BootstrapMember) *BootstrapValue {
 	slices.SortFunc(promised, func(x, y BootstrapMember) int { return cmp.Compare(x.ID, y.ID) })
-	return &BootstrapValue{ClusterID: uuid.New().String(), Members: slices.Clone(promised[:b.cfg.BootstrapExpect])}
+	value := &BootstrapValue{ClusterID: uuid.New().String(), Members: slices.Clone(promised[:b.cfg.BootstrapExpect])}
+	format := b.cfg.NewestFormat
+	for _, c := range e.candidates {
+		format = min(format, c.status.NewestFormat)
+	}
+	if format > logformat.First {
+		value.Format = format
+	}
+	return value
 }
 
 // runPhase sends one phase to all candidates and this node itself. It returns the nodes that

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"uuid"
 
 	"github.com/hashicorp/go-hclog"
 
@@ -25,7 +24,7 @@ func (b *bootstrapper) runAlone() error {
 		b.notices.log(hclog.Info, "bootstrap", "no join addresses: waiting for `konsul cluster join`")
 		return nil
 	}
-	return b.form(&BootstrapValue{ClusterID: uuid.New().String(), Members: []BootstrapMember{b.self()}})
+	return b.form(b.newValue(electorate{}, []BootstrapMember{b.self()}))
 }
 
 // finish stores the decided value, forms the cluster here if this node is a member, and sends the
@@ -63,7 +62,7 @@ func (b *bootstrapper) form(value *BootstrapValue) error {
 	for i, v := range value.Members {
 		servers[i] = raftstore.Server{ID: v.ID, Address: v.Address, Voter: true}
 	}
-	if err := b.store.Bootstrap(value.ClusterID, servers); err != nil {
+	if err := b.store.Bootstrap(value.ClusterID, value.Format, servers); err != nil {
 		return fmt.Errorf("bootstrapping cluster %s: %w", value.ClusterID, err)
 	}
 	b.log.Info("bootstrapped", "cluster_id", value.ClusterID, "members", len(servers))

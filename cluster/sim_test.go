@@ -67,7 +67,7 @@ func (s *simStore) SetClusterID(id string) error {
 	return nil
 }
 
-func (s *simStore) Bootstrap(id string, servers []raftstore.Server) error {
+func (s *simStore) Bootstrap(id string, _ uint32, servers []raftstore.Server) error {
 	if err := s.SetClusterID(id); err != nil {
 		return err
 	}

@@ -32,7 +32,7 @@ type (
 		Skipped() string
 		SetSkipped(list string) error
 		MarkRemoved() error
-		Bootstrap(clusterID string, servers []raftstore.Server) error
+		Bootstrap(clusterID string, format uint32, servers []raftstore.Server) error
 	}
 	// health has the conditions that keep a node from serving or from storing data.
 	health interface {

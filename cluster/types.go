@@ -28,10 +28,13 @@ type BootstrapMember struct {
 	Incarnation string `json:"incarnation,omitempty"`
 }
 
-// BootstrapValue is the value that the nodes agree on: the cluster's id and its members.
+// BootstrapValue is the value that the nodes agree on: the cluster's id, members and format.
 type BootstrapValue struct {
 	ClusterID string            `json:"cluster_id"`
 	Members   []BootstrapMember `json:"members"` // sorted by id
+	// Format is the newest format of the log that all candidates read. It is 0 for logformat.First,
+	// because the version of that format refuses the field.
+	Format uint32 `json:"format,omitempty"`
 }
 
 // Ballot orders the proposals: by round, then by the proposer's id.

@@ -285,6 +285,9 @@ func (w *writer) admitProposal(p *proposal) error {
 	if !w.isLeading() {
 		return ErrNotLeader
 	}
+	if w.leader.lacksFormat() && !w.leader.IsLeader() { // the entry could precede the leader's first one
+		return ErrNotLeader
+	}
 	if restore.Pending(w.fsm, w.raft) {
 		return fmt.Errorf("%w: a restore is being completed", ErrNotReady)
 	}

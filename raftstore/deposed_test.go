@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/logformat"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
@@ -88,7 +89,7 @@ func TestADeposedLeaderDoesNotVouchForItsLog(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, n := range nodes[:3] {
-			if err := n.Bootstrap(raftstoretest.ClusterID, servers); err != nil {
+			if err := n.Bootstrap(raftstoretest.ClusterID, logformat.Newest, servers); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -68,7 +68,8 @@ func OpenEmbedded(dir string, syncWrites bool, log hclog.Logger) (*Store, error)
 func (s *Store) leadAlone() error {
 	if !s.HasState() {
 		clusterID := cmp.Or(s.ClusterID(), datadir.NewID()) // a crash may have left only the id
-		if err := s.Bootstrap(clusterID, []Server{{ID: s.NodeID(), Address: s.Addr(), Voter: true}}); err != nil {
+		self := Server{ID: s.NodeID(), Address: s.Addr(), Voter: true}
+		if err := s.Bootstrap(clusterID, logformat.Newest, []Server{self}); err != nil {
 			return err
 		}
 	}

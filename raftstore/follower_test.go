@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/logformat"
 	"github.com/neogan74/konsul/internal/peer"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
@@ -110,7 +111,7 @@ func follower(t *testing.T) (*Store, *raft.NetworkTransport, sender) {
 		{ID: "n1", Address: s.Addr(), Voter: true},
 		{ID: "n2", Address: string(trans.LocalAddr()), Voter: true},
 	}
-	if err := s.Bootstrap("c", members); err != nil {
+	if err := s.Bootstrap("c", logformat.Newest, members); err != nil {
 		t.Fatal(err)
 	}
 	return s, trans, func(m *raft.AppendEntriesRequest, last, term uint64) {
@@ -381,7 +382,8 @@ func TestAHalfBootstrapIsRepeated(t *testing.T) {
 	if s.HasState() {
 		t.Error("it says that it has state, so cluster does not form")
 	}
-	if err := s.Bootstrap("c", []Server{{ID: "n1", Address: s.Addr(), Voter: true}}); err != nil {
+	self := Server{ID: "n1", Address: s.Addr(), Voter: true}
+	if err := s.Bootstrap("c", logformat.Newest, []Server{self}); err != nil {
 		t.Error(err)
 	}
 }

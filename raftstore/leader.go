@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/logformat"
 	"github.com/neogan74/konsul/raftstore/internal/future"
 )
 
@@ -157,8 +158,25 @@ func (l *leadership) beginTerm() {
 // barriers: a snapshot after one would have an index that the engine has not published, and
 // the newest index would differ between nodes. Snapshots would fail, and digests wait, until
 // the next write.
-func (l *leadership) firstEntry() error {
-	return future.Await(l.stopping, l.raft.Apply(command.Empty(), l.cfg.Election))
+//
+// In a new cluster the entry raises the format instead, so no request sees an earlier one. A full
+// disk stores only the empty command, and package cluster then raises the format later.
+func (l *leadership) firstEntry() (err error) {
+	data := command.Empty()
+	if l.lacksFormat() && !l.logs.DiskFull() {
+		raise := Own("log format", &command.FormatRaise{Format: l.id.Format()})
+		if data, err = raise.encode(command.Type_TYPE_FORMAT_RAISE, 0); err != nil {
+			return err
+		}
+	}
+	return future.Await(l.stopping, l.raft.Apply(data, l.cfg.Election))
+}
+
+// lacksFormat reports whether the state has an earlier format than the data directory: the cluster
+// is new, or a replay has not reached the raise, which is harmless to repeat.
+func (l *leadership) lacksFormat() bool {
+	format := l.Format()
+	return format < logformat.Newest && format < l.id.Format()
 }
 
 // afterChange calls its argument when no response of the leader at addr is expected any more: it

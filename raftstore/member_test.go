@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/neogan74/konsul/internal/logformat"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
@@ -251,7 +252,7 @@ func TestNoLastContactBeforeTheFirst(t *testing.T) {
 			t.Error("there is a last contact before the first")
 		}
 		members := []raftstore.Server{{ID: "alone", Address: n.Store.Addr(), Voter: true}}
-		if err := n.Store.Bootstrap("c", members); err != nil {
+		if err := n.Store.Bootstrap("c", logformat.Newest, members); err != nil {
 			t.Fatal(err)
 		}
 		n.MustPut("a", "1")

@@ -19,12 +19,12 @@ type Server struct {
 
 // Bootstrap makes this node, which must be without state, an initial member of a new cluster
 // with exactly these servers. One initial member is enough; others may be bootstrapped with
-// the same arguments.
-func (s *Store) Bootstrap(clusterID string, servers []Server) error {
+// the same arguments. All servers must read format, with which the first leader begins the log.
+func (s *Store) Bootstrap(clusterID string, format uint32, servers []Server) error {
 	if err := s.usable(); err != nil {
 		return err
 	}
-	if err := s.id.SetClusterID(clusterID); err != nil {
+	if err := s.id.Form(clusterID, format); err != nil {
 		return err
 	}
 	if err := future.Await(s.stopping, s.raft.BootstrapCluster(Configuration(servers))); err != nil {

@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
 
+	"github.com/neogan74/konsul/internal/logformat"
 	"github.com/neogan74/konsul/internal/security/encryption"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
@@ -43,7 +44,7 @@ func TestInMemory(t *testing.T) {
 		cfg.InMemory, cfg.DataDir = true, ""
 		n := raftstoretest.Start(t, cfg)
 		members := []raftstore.Server{{ID: "mem", Address: n.Store.Addr(), Voter: true}}
-		if err := n.Store.Bootstrap("c", members); err != nil {
+		if err := n.Store.Bootstrap("c", logformat.Newest, members); err != nil {
 			t.Fatal(err)
 		}
 		n.MustPut("a", "1")

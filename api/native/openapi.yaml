@@ -3173,6 +3173,7 @@ components:
       properties:
         cluster_id: {type: string}
         members: {type: array, items: {$ref: "#/components/schemas/FirstMember"}}
+        format: {type: integer, description: The format with which the log begins.}
     FirstMember:
       type: object
       required: [id, address, api_address]

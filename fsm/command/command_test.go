@@ -20,14 +20,14 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
-var update = flag.Bool("update", false, "write golden entries that are missing, and testdata/schema.txt")
+var update = flag.Bool("update", false, "write golden entries that are missing")
 
 func set(key, value string) *command.Op {
 	return &command.Op{Kind: command.Op_SET, Key: []byte(key), Value: []byte(value)}
 }
 
-// golden has entries whose encoding is in testdata/golden. From version 0.1.0 on these files must
-// always decode to the same: add entries here, and never edit one.
+// golden has entries whose encoding is in testdata/golden. These files must always decode to the
+// same: add entries here, and never edit one.
 var golden = map[string]struct {
 	header *command.Header
 	typ    command.Type

@@ -2,11 +2,8 @@ package command
 
 import (
 	"errors"
-	"flag"
 	"fmt"
-	"maps"
 	"os"
-	"slices"
 	"strings"
 	"testing"
 
@@ -56,20 +53,9 @@ func definitions() map[string]string {
 }
 
 // Everything in command.proto belongs to a format: testdata/schema.txt has the parts of the first
-// format, and logformat.Added has the others. From version 0.1.0 on the file never changes.
+// format, and logformat.Added has the others. The file never changes.
 func TestEveryPartHasAFormat(t *testing.T) {
 	defs := definitions()
-	if flag.Lookup("update").Value.String() == "true" {
-		var text []byte
-		for _, name := range slices.Sorted(maps.Keys(defs)) {
-			if logformat.Added[name] == 0 {
-				text = fmt.Appendln(text, name, defs[name])
-			}
-		}
-		if err := os.WriteFile("testdata/schema.txt", text, 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
 	b, err := os.ReadFile("testdata/schema.txt")
 	if err != nil {
 		t.Fatal(err)
@@ -87,8 +73,7 @@ func TestEveryPartHasAFormat(t *testing.T) {
 		format, listed := logformat.Added[name]
 		switch _, old := first[name]; {
 		case old == listed:
-			t.Errorf("%s: add it to logformat.Added with its format; "+
-				"before version 0.1.0, run this test with -update instead", name)
+			t.Errorf("%s: add it to logformat.Added with its format", name)
 		case listed && (format <= logformat.First || format > logformat.Newest):
 			t.Errorf("%s: there is no format %d", name, format)
 		}

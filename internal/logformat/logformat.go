@@ -11,14 +11,17 @@ import (
 	"fmt"
 )
 
-// First is the format of a new cluster, and the oldest one that this version reads. Lower numbers
-// belong to versions that were never released.
+// First is the format of a log that was never raised, and the oldest one that this version reads.
+// Lower numbers belong to versions that were never released.
 const First = 6
+
+// V7 is the format after First. fsm/DESIGN.md lists what it changes.
+const V7 = 7
 
 // Only package formattest changes these variables, before any node starts.
 var (
 	// Newest is the newest format that this version reads.
-	Newest uint32 = First
+	Newest uint32 = V7
 
 	// Added has the format of each part of a command that First does not have, by its full name.
 	// Commands also contain the messages Service, Check and Node of record.proto.

@@ -27,9 +27,9 @@ type clusterRecord struct {
 	CaughtUp uint64 `json:"caught_up,omitempty"`
 	// Diverged is the evidence that this node's data differs from the majority's; "" = none.
 	Diverged string `json:"diverged,omitempty"`
-	// Format is the newest format of the log that was applied here; 0 = logformat.First.
-	// The file has the same format, so that a version that cannot read the log refuses the
-	// directory.
+	// Format is the newest format of the log that was applied here, or the one with which this node
+	// has formed its cluster; 0 = logformat.First. The file has the same format, so that a version
+	// that cannot read the log refuses the directory.
 	Format uint32 `json:"format,omitempty"`
 	// Skipped are the indexes of entries that have no effect here, in order, with commas; see Skip.
 	Skipped string `json:"skipped,omitempty"`
@@ -116,11 +116,16 @@ func (id *Identity) ConfirmClusterID(clusterID string) error {
 
 // SetClusterID records that this node belongs to a cluster; it is durable on
 // return. Another cluster than the recorded one is refused.
-func (id *Identity) SetClusterID(clusterID string) error { return id.enter(clusterID, false) }
+func (id *Identity) SetClusterID(clusterID string) error { return id.enter(clusterID, false, 0) }
+
+// Form is SetClusterID and SetFormat in one write, for a first member of a new cluster.
+func (id *Identity) Form(clusterID string, format uint32) error {
+	return id.enter(clusterID, false, format)
+}
 
 // Join is SetClusterID for a cluster that exists already. A node without a cluster is Joining
 // afterwards.
-func (id *Identity) Join(clusterID string) error { return id.enter(clusterID, true) }
+func (id *Identity) Join(clusterID string) error { return id.enter(clusterID, true, 0) }
 
 // Joining reports whether this node has joined a cluster and has never had its state.
 func (id *Identity) Joining() bool {
@@ -128,7 +133,7 @@ func (id *Identity) Joining() bool {
 	return rec.Joined && rec.CaughtUp == 0
 }
 
-func (id *Identity) enter(clusterID string, joins bool) error {
+func (id *Identity) enter(clusterID string, joins bool, format uint32) error {
 	if clusterID == "" || len(clusterID) > 255 {
 		return fmt.Errorf("%w: cluster id must have 1 to 255 bytes", ErrBadConfig)
 	}
@@ -141,6 +146,9 @@ func (id *Identity) enter(clusterID string, joins bool) error {
 	if rec.ClusterID == "" {
 		rec.ClusterID, rec.Joined = clusterID, joins
 		rec.LacksHistory = joins
+	}
+	if format > max(rec.Format, logformat.First) {
+		rec.Format = format
 	}
 	return id.storeLocked(rec)
 }
@@ -180,6 +188,9 @@ func (id *Identity) SetDiverged(evidence string) error {
 	id.rec.Diverged = evidence
 	return err
 }
+
+// Format returns the format that Form or SetFormat has recorded. Every member reads it.
+func (id *Identity) Format() uint32 { return max(id.record().Format, logformat.First) }
 
 // SetFormat records the format of the log, permanently.
 func (id *Identity) SetFormat(format uint32) error {

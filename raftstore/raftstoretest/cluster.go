@@ -19,6 +19,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/logformat"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/persistence/store"
 	"github.com/neogan74/konsul/internal/testkit"
@@ -83,6 +84,12 @@ func Alone(cfg *raftstore.Config) {
 // may adjust each node's configuration; i counts from 0.
 func New(t testing.TB, n int, change ...func(i int, c *raftstore.Config)) *Cluster {
 	t.Helper()
+	return NewInFormat(t, logformat.Newest, n, change...)
+}
+
+// NewInFormat is New for a cluster whose log has this format until the test raises it.
+func NewInFormat(t testing.TB, format uint32, n int, change ...func(i int, c *raftstore.Config)) *Cluster {
+	t.Helper()
 	c := &Cluster{T: t}
 	var servers []raftstore.Server
 	for i := range n {
@@ -99,7 +106,7 @@ func New(t testing.TB, n int, change ...func(i int, c *raftstore.Config)) *Clust
 		servers = append(servers, raftstore.Server{ID: node.ID, Address: node.Store.Addr(), Voter: true})
 	}
 	for _, node := range c.Nodes {
-		if err := node.Store.Bootstrap(ClusterID, servers); err != nil {
+		if err := node.Store.Bootstrap(ClusterID, format, servers); err != nil {
 			t.Fatalf("bootstrapping: %v", err)
 		}
 	}

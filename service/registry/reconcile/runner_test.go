@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/logformat"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/registry"
 	"github.com/neogan74/konsul/internal/security/acl"
@@ -105,7 +106,7 @@ func TestANewNodeRegistersAtItsFirstElection(t *testing.T) {
 		synctest.Wait() // the runner finds no cluster
 
 		self := raftstore.Server{ID: n.ID, Address: n.Store.Addr(), Voter: true}
-		require.NoError(t, n.Store.Bootstrap(raftstoretest.ClusterID, []raftstore.Server{self}))
+		require.NoError(t, n.Store.Bootstrap(raftstoretest.ClusterID, logformat.Newest, []raftstore.Server{self}))
 		nodes(t, n, "the node's record", func(all []*record.Node) bool { return len(all) == 1 })
 	})
 }

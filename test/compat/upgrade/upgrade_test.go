@@ -32,7 +32,8 @@ import (
 	"github.com/neogan74/konsul/raftstore/raftstoretest"
 )
 
-const first, next uint32 = logformat.First, logformat.First + 1
+// first is the format of a log that was never raised, and next is that of package formattest.
+var first, next uint32 = logformat.First, logformat.Newest + 1
 
 func TestMain(m *testing.M) {
 	formattest.Enable()
@@ -121,7 +122,7 @@ func TestReplicasRefuseABackupOfAnotherFormat(t *testing.T) {
 // The previous version would not notice the raise by itself once a snapshot has replaced the entry.
 func TestTheDataDirectoryHasTheFormat(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		n := raftstoretest.New(t, 1).Nodes[0]
+		n := raftstoretest.NewInFormat(t, first, 1).Nodes[0]
 		readAsPrevious := func() error {
 			_, err := statefile.Read(filepath.Join(n.Config.DataDir, datadir.ClusterFile), logformat.First,
 				new(struct{}))
@@ -144,7 +145,7 @@ func TestABackupOfTheNextFormatNeedsTheRaise(t *testing.T) {
 			require.NoError(t, err)
 			return r
 		}
-		n := raftstoretest.New(t, 1).Nodes[0]
+		n := raftstoretest.NewInFormat(t, first, 1).Nodes[0]
 		before := n.MustPut("k", "v")
 		_, err := n.Store.Restore(ctx, read(), raftstore.RestoreOptions{By: acl.Unrestricted("test")})
 		require.ErrorIs(t, err, snapshot.ErrTooNew)
@@ -238,4 +239,41 @@ func TestAnEmbeddedStoreRaisesItsFormat(t *testing.T) {
 	require.NoError(t, err)
 	defer s.Close()
 	require.Equal(t, next, s.Format())
+}
+
+// The leader cannot ask a member that has failed since the bootstrap, and need not.
+func TestANewClusterBeginsWithTheNewestFormat(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := clustertest.New(t, clustertest.Options{})
+		for _, n := range c.Nodes {
+			n.Start()
+		}
+		testkit.Until(t, "the bootstrap", func() bool {
+			return !slices.ContainsFunc(c.Nodes, func(n *clustertest.Node) bool { return !n.Store.HasState() })
+		})
+		for _, n := range c.Nodes {
+			require.Equal(t, first, n.Store.Format(), "the test needs a cluster without a leader")
+			n.Stop()
+		}
+		for _, n := range c.Nodes[:2] {
+			n.Start()
+		}
+		n := c.Nodes[0]
+		testkit.Until(t, "a ready node", func() bool { return n.Store.Ready(t.Context()) == nil })
+		require.Equal(t, next, n.Store.Format())
+	})
+}
+
+func TestNoWritePrecedesTheFormatOfANewCluster(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s := raftstoretest.Start(t, raftstoretest.Config(t, "n1")).Store
+		self := raftstore.Server{ID: "n1", Address: s.Addr(), Voter: true}
+		require.NoError(t, s.Bootstrap("c", next, []raftstore.Server{self}))
+		put := raftstore.Own("test", &command.Txn{Then: []*command.Op{fsmtest.Set("k", "v")}})
+		testkit.Eventually(t, "a write", func() error {
+			_, err := s.Apply(t.Context(), put)
+			return err
+		})
+		require.Equal(t, next, s.Format(), "no reconciler runs here")
+	})
 }

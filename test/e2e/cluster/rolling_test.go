@@ -38,7 +38,7 @@ func TestRollingUpgrade(t *testing.T) {
 			for i, n := range order {
 				moreWrites()
 				for _, upgraded := range order[:i] {
-					require.Equal(t, logformat.First, formatOf(t, upgraded))
+					require.Equal(t, int(logformat.Newest), formatOf(t, upgraded))
 					require.ErrorContains(t, useNextFormat(t, upgraded), "upgrade all members")
 				}
 				n.Stop()
@@ -48,7 +48,7 @@ func TestRollingUpgrade(t *testing.T) {
 				n.WaitReady(testkit.Timeout)
 			}
 			for _, n := range c.Nodes {
-				testkit.Until(t, "the next format", func() bool { return formatOf(t, n) == logformat.First+1 })
+				testkit.Until(t, "the next format", func() bool { return formatOf(t, n) == int(logformat.Newest)+1 })
 				testkit.Eventually(t, "the new feature", func() error { return useNextFormat(t, n) })
 			}
 			moreWrites()
