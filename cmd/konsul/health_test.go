@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/internal/localapi"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // healthAddr returns the address that `konsul health` asks.
@@ -16,6 +17,14 @@ func healthAddr(t *testing.T, target healthTarget) string {
 	node, err := target.find()
 	require.NoError(t, err)
 	return node.Addr
+}
+
+// withoutAddress makes `konsul health` look for its node. If it finds none, it asks a reserved port
+// instead of the default one.
+func withoutAddress(t *testing.T) {
+	t.Helper()
+	t.Setenv("KONSUL_HTTP_ADDR", "")
+	t.Setenv("KONSUL_PORT", testkit.Port(t))
 }
 
 // configFile writes a configuration file and returns its path.
@@ -28,6 +37,7 @@ func configFile(t *testing.T, text string) string {
 
 // Each step adds a source that overrides the earlier ones.
 func TestHealthReadsTheConfigurationFile(t *testing.T) {
+	t.Setenv("KONSUL_HTTP_ADDR", "")
 	target := healthTarget{defaultFile: configFile(t, "http: {host: 10.0.0.1, port: 1}")}
 	require.Equal(t, "10.0.0.1:1", healthAddr(t, target))
 	t.Setenv("KONSUL_CONFIG", configFile(t, "http: {host: 0.0.0.0, port: 2}"))
@@ -39,6 +49,7 @@ func TestHealthReadsTheConfigurationFile(t *testing.T) {
 }
 
 func TestHealthPrefersTheRecordedAddress(t *testing.T) {
+	withoutAddress(t)
 	dir := t.TempDir()
 	require.NoError(t, localapi.Write(dir, localapi.Endpoint{Addr: "recorded:1"}))
 	t.Setenv("KONSUL_CONFIG", configFile(t, "persistence:\n  data_dir: "+dir))

@@ -236,6 +236,7 @@ func TestErrorsOfHTTPSSayWhatToDo(t *testing.T) {
 	require.Equal(t, 0, code, stderr)
 
 	// With --cacert, the health check uses HTTPS at the address of the node's variables.
+	withoutAddress(t)
 	t.Setenv("KONSUL_PORT", strings.TrimPrefix(addr, "127.0.0.1:"))
 	code, _, stderr = command(t, nil, "health", "--timeout=1m", "--cacert="+ca.File)
 	require.Equal(t, 0, code, stderr)
@@ -247,7 +248,7 @@ func TestErrorsOfHTTPSSayWhatToDo(t *testing.T) {
 	n.logs("console=https://" + addr + "/ui/")
 
 	// A container's health check only has the data directory.
-	t.Setenv("KONSUL_PORT", "")
+	withoutAddress(t)
 	t.Setenv("KONSUL_DATA_DIR", dir)
 	code, _, stderr = command(t, nil, "health", "--timeout=1m")
 	require.Equal(t, 0, code, stderr)

@@ -230,10 +230,10 @@ func TestWrongUsageExitsWith2(t *testing.T) {
 		},
 		{"unknown flag", nil, []string{"--prot=1"}, "--prot, did you mean --port?"},
 		{"underscore", nil, []string{"--data_dir=x"}, "did you mean --data-dir?"},
-		{"health of several", nil, []string{"health", "--http-addr", "a:1,b:2"}, "choose one with --http-addr"},
+		{"health of several", nil, []string{"health", "--http-addr", "a.test,b.test"}, "choose one with --http-addr"},
 		{"unknown flag of the agent", nil, []string{"agent", "--prot=1"}, "--prot"},
 		{"argument for the agent", nil, []string{"agent", "now"}, "now"},
-		{"reset of nothing", nil, []string{"cluster", "reset", "--http-addr", "a:1"}, "--data-dir is required"},
+		{"reset of nothing", nil, []string{"cluster", "reset", "--http-addr", "a.test"}, "--data-dir is required"},
 		{
 			"reset that asks nobody", nil,
 			[]string{"cluster", "reset", "--data-dir", "/nonexistent", "--http-addr", ", "}, "--http-addr is required",
@@ -244,7 +244,7 @@ func TestWrongUsageExitsWith2(t *testing.T) {
 		},
 		{
 			"reset without time", nil,
-			[]string{"cluster", "reset", "--data-dir", "/nonexistent", "--http-addr", "a:1", "--timeout", "0"},
+			[]string{"cluster", "reset", "--data-dir", "/nonexistent", "--http-addr", "a.test", "--timeout", "0"},
 			"--timeout",
 		},
 		{
@@ -253,7 +253,7 @@ func TestWrongUsageExitsWith2(t *testing.T) {
 		},
 		{
 			"recover that asks", nil,
-			[]string{"cluster", "recover", "--data-dir", "/nonexistent", "--http-addr", "a:1"},
+			[]string{"cluster", "recover", "--data-dir", "/nonexistent", "--http-addr", "a.test"},
 			"--http-addr does not apply to this command",
 		},
 		{"bad value", nil, []string{"--port=many"}, "http.port (flag --port)"},
@@ -310,7 +310,7 @@ func TestVersionAndHelp(t *testing.T) {
 
 func TestHealthCommand(t *testing.T) {
 	t.Parallel()
-	code, _, stderr := command(t, nil, "health", "--http-addr", "127.0.0.1:1")
+	code, _, stderr := command(t, nil, "health", "--http-addr", testkit.Addr(t))
 	require.Equal(t, 1, code)
 	require.Contains(t, stderr, "not ready")
 	n := start(t, nil, "--data-dir="+t.TempDir())
@@ -324,9 +324,10 @@ func TestHealthCommand(t *testing.T) {
 func TestHealthOfANodeWithoutALeader(t *testing.T) {
 	testkit.Long(t)
 	dir := t.TempDir()
-	n, started := launch(t, nil, "--data-dir="+dir, "--raft-bootstrap-expect=2", "--raft-join=127.0.0.1:1")
+	n, started := launch(t, nil, "--data-dir="+dir, "--raft-bootstrap-expect=2", "--raft-join="+testkit.Addr(t))
 	defer n.stop()
 	n.address(started)
+	withoutAddress(t)
 	t.Setenv("KONSUL_DATA_DIR", dir)
 	testkit.Until(t, "the node to be alive", func() bool {
 		code, stdout, _ := command(t, nil, "health", "--live")

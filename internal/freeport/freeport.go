@@ -6,6 +6,9 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"net/netip"
+	"runtime"
+	"syscall"
 	"testing"
 )
 
@@ -31,17 +34,47 @@ func Reserve(t testing.TB) int {
 }
 
 // reserve binds a UDP port in a second range as a lock, which the system releases with the process.
-//
-// It dials the port to detect other programs. Listening on the port instead would not be safe: a
-// child process that another test starts at that moment keeps the socket open until its exec.
 func reserve(port int) (net.PacketConn, error) {
 	lock, err := net.ListenPacket("udp", fmt.Sprint("127.0.0.1:", port+ports))
 	if err != nil {
 		return nil, err
 	}
-	if conn, err := net.Dial("tcp", fmt.Sprint("127.0.0.1:", port)); err == nil {
-		_, _ = conn.Close(), lock.Close()
-		return nil, fmt.Errorf("another program listens on port %d", port)
+	if err := Check(fmt.Sprint("127.0.0.1:", port)); err != nil {
+		_ = lock.Close()
+		return nil, err
 	}
 	return lock, nil
+}
+
+// Check returns an error unless a server could listen on each IPv4 address and port. It connects to
+// none of them. Call it before using a fixed port, or the requests may reach another program.
+func Check(addrs ...string) error {
+	for _, addr := range addrs {
+		at, err := netip.ParseAddrPort(addr)
+		if err == nil {
+			err = bind(at)
+		}
+		if err != nil {
+			return fmt.Errorf("%s is not free: %w; stop the program that uses it", addr, err)
+		}
+	}
+	return nil
+}
+
+// bind binds a socket and closes it. With net.Listen, a child process that another test starts at
+// that moment would keep the port until its exec.
+func bind(at netip.AddrPort) error {
+	syscall.ForkLock.RLock()
+	defer syscall.ForkLock.RUnlock()
+	socket, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM, 0)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = syscall.Close(socket) }()
+	if runtime.GOOS != "windows" { // like net.Listen, ignore connections in TIME_WAIT
+		if err := syscall.SetsockoptInt(socket, syscall.SOL_SOCKET, syscall.SO_REUSEADDR, 1); err != nil {
+			return err
+		}
+	}
+	return syscall.Bind(socket, &syscall.SockaddrInet4{Port: int(at.Port()), Addr: at.Addr().As4()})
 }

@@ -6,8 +6,6 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"regexp"
-	"strings"
 	"testing"
 	"time"
 
@@ -18,10 +16,10 @@ import (
 // than a second, which is not enough on a busy machine.
 const leakTimeout = 10 * time.Second
 
-// Main runs the tests of a package and exits. The package fails if its tests leave a goroutine
-// behind. Call it from TestMain.
+// Main runs the tests of a package without the user's settings and name server, and exits. The
+// package fails if its tests leave a goroutine behind. Call it from TestMain.
 func Main(m goleak.TestingM, ignore ...goleak.Option) {
-	clearSettings()
+	isolate()
 	if code := m.Run(); code != 0 {
 		os.Exit(code)
 	}
@@ -39,19 +37,6 @@ func MostlyWaiting() {
 	if err := flag.Set("test.parallel", "8"); err != nil { // m.Run parses the command line later
 		panic(err)
 	}
-}
-
-// clearSettings removes the user's settings of Konsul from the environment. An address or a token
-// there would lead the tests to the user's cluster.
-func clearSettings() {
-	setting := regexp.MustCompile(`^(KONSUL|CONSUL|BADGER)_`)
-	forTests := regexp.MustCompile(`^KONSUL_(TEST_|FAILPOINTS)`)
-	for _, pair := range os.Environ() {
-		if name, _, _ := strings.Cut(pair, "="); setting.MatchString(name) && !forTests.MatchString(name) {
-			_ = os.Unsetenv(name)
-		}
-	}
-	_ = os.Setenv("KONSUL_AUTHOR", "") // commands would otherwise state the name of the user
 }
 
 func findLeaks(timeout time.Duration, ignore ...goleak.Option) error {

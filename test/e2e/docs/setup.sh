@@ -5,6 +5,7 @@
 machine_no_proxy=${no_proxy:-$NO_PROXY}
 export no_proxy='*' NO_PROXY='*'
 unset "${!AWS_@}"
+unset KONSUL_HTTP_ADDR # the pages use the default address
 umask 022
 
 # eventually COMMAND...: repeats the command until it succeeds, for at most a minute.

@@ -301,11 +301,11 @@ n3        10.0.0.3:7000                 non-voter  no       -        -          
 				"snapshot; enlarge it, or delete keys and run `konsul cluster compact`\n" +
 				"n3: the clock is 1h0m0s behind that of n1; synchronise the clocks (NTP)\n"},
 		"join": {
-			args: "cluster join h:8500",
+			args: "cluster join h.test:8500",
 			response: map[string]string{
 				"POST /cluster/join": `200 {"cluster_id":"c-1","node_id":"n4","leader_id":"n1","voter":false}`,
 			},
-			body: `{"join":["h:8500"]}`,
+			body: `{"join":["h.test:8500"]}`,
 			out:  "n4 has joined the cluster c-1\n",
 		},
 		"status without a cluster": {
@@ -521,7 +521,7 @@ func TestFailures(t *testing.T) {
 		},
 		"an empty key": {args: "kv put  x", code: 2, says: []string{"the key is empty"}},
 		"which leaves": {
-			args: "cluster leave --http-addr a:1,b:2",
+			args: "cluster leave --http-addr a.test,b.test",
 			code: 2,
 			says: []string{"Name it: konsul cluster leave ID"},
 		},
@@ -596,7 +596,7 @@ func TestFailures(t *testing.T) {
 			says: []string{"get, put, add, delete, apply, pull, undo, rollback, diff, list, log, show, watch"},
 		},
 		"a later issue's":      {args: "cluster recover", code: 2, says: []string{`unknown command "recover"`}},
-		"bad address":          {args: "kv get k --http-addr http://x/../y", code: 2, says: []string{"a plain path"}},
+		"bad address":          {args: "kv get k --http-addr x.test/../y", code: 2, says: []string{"a plain path"}},
 		"both kinds of list":   {args: "kv list --keys-only --values", code: 2, says: []string{"exclude each other"}},
 		"missing file":         {args: "kv put k @" + missing, code: 1, says: []string{"reading the value", missing}},
 		"missing transaction":  {args: "txn " + missing, code: 1, says: []string{missing}},

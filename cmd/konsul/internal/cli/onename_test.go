@@ -56,6 +56,6 @@ func TestNodesBehindOneName(t *testing.T) {
 	assert.Regexp(t, `(?s)level-of-127.0.0.1.*level-of-127.0.0.2`, run(t, "", "cluster", "log-level").stdout)
 
 	run(t, "", "cluster", "leave").check(t, 2, "")
-	run(t, "", "cluster", "join", "127.0.0.1:1").check(t, 2, "")
+	run(t, "", "cluster", "join", testkit.Addr(t)).check(t, 2, "")
 	assert.Empty(t, writes)
 }
