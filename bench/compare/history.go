@@ -104,9 +104,6 @@ func runHistory(ctx context.Context, args []string) (err error) {
 }
 
 func (h *historyRun) run(ctx context.Context) error {
-	if (konsulNode{}).ready(http.DefaultClient) == nil {
-		return fmt.Errorf("another benchmark uses %s", konsulRestart)
-	}
 	if _, err := h.restart(ctx); err != nil {
 		return err
 	}

@@ -64,6 +64,9 @@ func startKonsul(ctx context.Context, cfg *config, dir, kind string, secure bool
 	}
 	k := &konsul{about: output(binary, "version"), kind: kind}
 	hosts := hostsOf(cfg.network, konsuls[kind].number, cfg.size(), secure)
+	if err := checkFree(hosts, "8500"); err != nil {
+		return nil, err
+	}
 	env := []string{fmt.Sprint("KONSUL_BOOTSTRAP_EXPECT=", len(hosts)), "KONSUL_SYNC_WRITES=true"}
 	if len(hosts) > 1 {
 		env = append(env, "KONSUL_JOIN="+strings.Join(hosts, ":8500,")+":8500")

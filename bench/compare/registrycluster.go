@@ -71,6 +71,9 @@ func (r *registry) start(node int) error {
 
 // setUp starts the nodes, registers the instances and starts the blocking queries.
 func (r *registry) setUp(ctx context.Context) (err error) {
+	if err := checkFree(r.hosts, apiPort); err != nil {
+		return err
+	}
 	for node := range members {
 		if err := r.start(node); err != nil {
 			return err

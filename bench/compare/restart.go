@@ -19,6 +19,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/neogan74/konsul/internal/freeport"
 	"github.com/neogan74/konsul/test/harness"
 )
 
@@ -34,6 +35,7 @@ type restart struct {
 
 // restartNode is a single node of one system.
 type restartNode interface {
+	address() string // of its API
 	argv(dir string) []string
 	env(dir string) []string
 	filler() (filler, error)
@@ -159,6 +161,9 @@ func (r *restart) end(ctx context.Context, set filler, p *harness.Process, how s
 func (r *restart) start(
 	ctx context.Context, n restartNode, dir string, c *http.Client,
 ) (*harness.Process, time.Duration, error) {
+	if err := freeport.Check(n.address()); err != nil {
+		return nil, 0, err
+	}
 	if r.cold {
 		if err := os.WriteFile("/proc/sys/vm/drop_caches", []byte("3"), 0); err != nil {
 			return nil, 0, fmt.Errorf("emptying the page cache: %w", err)
@@ -219,6 +224,8 @@ const konsulRestart, etcdRestart = "127.9.3.1", "127.9.4.1"
 
 type konsulNode struct{ binary string }
 
+func (konsulNode) address() string { return konsulRestart + ":8500" }
+
 func (n konsulNode) argv(string) []string { return []string{n.binary, "agent"} }
 
 func (n konsulNode) env(dir string) []string {
@@ -243,6 +250,8 @@ func (n konsulNode) ready(c *http.Client) error {
 }
 
 type etcdNode struct{}
+
+func (etcdNode) address() string { return etcdRestart + ":2379" }
 
 func (etcdNode) argv(dir string) []string {
 	client, peer := "http://"+etcdRestart+":2379", "http://"+etcdRestart+":2380"

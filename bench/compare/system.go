@@ -15,6 +15,7 @@ import (
 
 	"github.com/neogan74/konsul/bench/loadgen"
 	"github.com/neogan74/konsul/internal/disk/filesys"
+	"github.com/neogan74/konsul/internal/freeport"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
@@ -80,6 +81,16 @@ func hostsOf(network, number, members int, secure bool) (hosts []string) {
 		hosts = append(hosts, fmt.Sprintf("127.%d.%d.%d", 9+network, number, i+1))
 	}
 	return hosts
+}
+
+// checkFree keeps the load away from a server that already listens, such as on all addresses.
+func checkFree(hosts []string, port string) error {
+	for _, host := range hosts {
+		if err := freeport.Check(net.JoinHostPort(host, port)); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // processes are the members of one system.

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/neogan74/konsul/internal/freeport"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
@@ -120,10 +121,10 @@ func TestBareKonsulIsDurable(t *testing.T) {
 	} {
 		n.SetEnv(name, "")
 	}
-	n.Client = harness.NewClient("127.0.0.1:8500")
-	if _, err := n.Get(testkit.Context(t), "/health/live"); err == nil {
-		t.Fatal("something listens on 127.0.0.1:8500 already")
+	if err := freeport.Check("127.0.0.1:8500"); err != nil {
+		t.Fatal(err)
 	}
+	n.Client = harness.NewClient("127.0.0.1:8500")
 	n.Start()
 	n.WaitReady(testkit.Timeout)
 	index := mustPut(t, n, "a", "1")

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/neogan74/konsul/internal/freeport"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
@@ -19,6 +20,11 @@ import (
 // What `make cluster` starts is a cluster of three nodes that speak TLS to each other, without any
 // other step, and Ctrl-C stops all of it.
 func TestMakeCluster(t *testing.T) {
+	for n := 1; n <= 3; n++ {
+		if err := freeport.Check(fmt.Sprint("127.0.0.1:850", n), fmt.Sprint("127.0.0.1:700", n)); err != nil {
+			t.Fatal(err)
+		}
+	}
 	dir := t.TempDir()
 	for _, sub := range []string{"bin", "deploy"} {
 		if err := os.Mkdir(filepath.Join(dir, sub), 0o700); err != nil {

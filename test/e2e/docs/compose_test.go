@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/internal/backup/s3test"
+	"github.com/neogan74/konsul/internal/freeport"
 	"github.com/neogan74/konsul/test/harness"
 	"github.com/neogan74/konsul/test/harness/living"
 )
@@ -128,6 +129,9 @@ const projectName = "konsul-test"
 // startComposeShell starts a shell in the network of the machine, where Docker publishes ports.
 func startComposeShell(t *testing.T) *shell {
 	t.Helper()
+	for n := range 5 { // the node of `make run`, and those of Compose
+		require.NoError(t, freeport.Check(fmt.Sprint("127.0.0.1:850", n), fmt.Sprint("127.0.0.1:860", n)))
+	}
 	s := startShell(t, false)
 	s.mustRun("export COMPOSE_PROJECT_NAME=" + projectName)
 	t.Cleanup(func() { removeProject(t, projectName) })
