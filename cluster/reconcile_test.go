@@ -34,8 +34,9 @@ func TestACalmLeaderDoesNothing(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer store.Close()
-		m := newManager(Config{RaftAddr: store.Addr(), APIAddr: "127.0.0.1:1", BootstrapExpect: 1}, store,
-			transportOf(store))
+		m := newManager(Config{
+			RaftAddr: store.Addr(), APIAddr: "127.0.0.1:1", BootstrapExpect: 1, Network: bubble.Network{},
+		}, store, transportOf(store))
 		m.time.idle = time.Hour
 		var reads atomic.Int64
 		m.members.records = func() (map[string]*record.Member, error) { reads.Add(1); return memberRecords(store) }

@@ -25,7 +25,7 @@ func TestWarningsAboutWeakerPromises(t *testing.T) {
 func TestWarningsAboutAnOpenRaftPort(t *testing.T) {
 	t.Parallel()
 	n := start(t, []string{"KONSUL_TLS_INSECURE=true"}, "--data-dir="+t.TempDir(), "--raft-bind-addr=0.0.0.0:0",
-		"--raft-advertise-addr=127.0.0.1:1")
+		"--raft-advertise-addr="+testkit.Addr(t))
 	defer n.stop()
 	n.logs(openWarning)
 	require.Contains(t, n.body("/health"), openWarning)

@@ -483,7 +483,7 @@ func recursor(t *testing.T) string {
 }
 
 func TestRecursors(t *testing.T) {
-	r := start(t, dns.Config{Recursors: []string{"127.0.0.1:1", recursor(t)}}) // nobody listens on the first
+	r := start(t, dns.Config{Recursors: []string{testkit.Addr(t), recursor(t)}}) // the first one is down
 	r.view()
 	r.want("db.service.consul. A", "NOERROR", "db.service.consul. 0 IN CNAME db.example.com.",
 		"db.example.com. 9 IN A 192.0.2.1")

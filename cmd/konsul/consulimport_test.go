@@ -96,7 +96,7 @@ func TestMovingOver(t *testing.T) {
 
 func TestAMissingTokenFileOfConsul(t *testing.T) {
 	t.Setenv("CONSUL_HTTP_TOKEN_FILE", filepath.Join(t.TempDir(), "none"))
-	exits(t, "import --from-consul 127.0.0.1:1 --http-addr 127.0.0.1:2", 2, "CONSUL_HTTP_TOKEN_FILE: open")
+	exits(t, "import --from-consul "+testkit.Addr(t), 2, "CONSUL_HTTP_TOKEN_FILE: open")
 }
 
 // TestMovingServices copies services between the catalogs of real nodes. Both members have the name

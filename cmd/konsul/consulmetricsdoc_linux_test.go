@@ -29,7 +29,7 @@ func TestEveryMetricIsDocumented(t *testing.T) {
 	// A metric with labels appears only after its first event.
 	for _, line := range []string{
 		"service register up --address=127.0.0.1 --port=1",
-		"service register down --address=::1 --port=1 --check-tcp=127.0.0.1:1 --check-interval=1s",
+		"service register down --address=::1 --port=1 --check-interval=1s --check-tcp=" + testkit.Addr(t),
 		"kv put expires soon --ttl=1s",
 	} {
 		code, _, stderr := command(t, nil, strings.Fields(line+" --http-addr="+first.url)...)

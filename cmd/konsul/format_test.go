@@ -102,7 +102,7 @@ func TestAnOldDataDirectoryIsRefusedUnchanged(t *testing.T) {
 			for _, args := range [][]string{
 				{"cluster", "recover", "--yes"},
 				{"cluster", "recover", "--yes", "--skip", "3"},
-				{"cluster", "reset", "--yes", "--http-addr", "127.0.0.1:1"},
+				{"cluster", "reset", "--yes", "--http-addr", testkit.Addr(t)},
 				{"acl", "bootstrap", "--reset"},
 				{"backup", "restore", backup},
 			} {

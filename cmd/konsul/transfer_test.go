@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/server/servertest"
 )
 
@@ -60,7 +61,7 @@ func TestExportAndImport(t *testing.T) {
 		{1, "", []string{"export", at(to), filepath.Join(dir, "none", "x")}, "no such file"},
 		{2, "", []string{"import", at(to), "--on-conflict", "ask", file}, "overwrite, skip or fail"},
 		{2, "", []string{"import", at(to)}, "an argument is missing"},
-		{1, "", []string{"export", "--http-addr=127.0.0.1:1", file}, "cannot connect"},
+		{1, "", []string{"export", "--http-addr", testkit.Addr(t), file}, "cannot connect"},
 	} {
 		if o := execute(t, c.stdin, c.args...); o.code != c.code || !strings.Contains(o.stderr, c.says) {
 			t.Errorf("%v: %+v, want exit %d and %q", c.args, o, c.code, c.says)

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"os"
 	"regexp"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -141,10 +142,10 @@ func TestChecksKeepTheirStateAsOnAServer(t *testing.T) {
 		add, replace = "service/register", "service/register?replace-existing-checks=true"
 		// No probe changes a status during the test: that takes several results, an hour apart.
 		probe   = `"Interval":"1h","FailuresBeforeCritical":3,"TCP":`
-		tcp     = probe + `"127.0.0.1:1"`
 		ttl     = `"TTL":"1h"`
 		passing = `,"Status":"passing"`
 	)
+	tcp, otherTCP := probe+strconv.Quote(testkit.Addr(t)), probe+strconv.Quote(testkit.Addr(t))
 	web := func(checks ...string) string {
 		return `{"Name":"web","Checks":[{` + strings.Join(checks, "},{") + `}]}`
 	}
@@ -156,7 +157,7 @@ func TestChecksKeepTheirStateAsOnAServer(t *testing.T) {
 		{replace, web(ttl, tcp), "map[service:web:1:{critical} service:web:2:{passing}]"},
 		{replace, web(tcp), "map[service:web:{passing}]"},
 		{"check/register", `{"Name":"x","ServiceID":"web",` + tcp + `}`, "map[service:web:{passing} x:{passing}]"},
-		{add, web(probe + `"127.0.0.1:2"`), "map[service:web:{critical} x:{passing}]"},
+		{add, web(otherTCP), "map[service:web:{critical} x:{passing}]"},
 		{add, `{"Name":"db","Check":{"CheckID":"x",` + tcp + `}}`, "map[service:web:{critical} x:{critical}]"},
 	}
 	run(t, options{}, func(t *testing.T, f *fleet) {

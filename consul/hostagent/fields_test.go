@@ -39,7 +39,10 @@ func TestRefusalsOnServersAndAgents(t *testing.T) {
 		{"PUT", "txn", `[{"Node":{"Verb":"get","Node":{"ID":"1234"}}}]`, 200, "10.0.0.9"},
 		{"PUT", "catalog/register", node + `"Check":{"Name":"c","ServiceID":"none"}}`, 404, "Unknown service ID"},
 		{"PUT", "agent/check/register", `{"Name":"c","TTL":"1h","ServiceID":"none"}`, 404, "does not exist"},
-		{"PUT", "agent/check/register", `{"Name":"c","TTL":"1h","TCP":"h:1","Interval":"1s"}`, 400, "two checks"},
+		{
+			"PUT", "agent/check/register", `{"Name":"c","TTL":"1h","TCP":"` + testkit.Addr(t) + `","Interval":"1s"}`,
+			400, "two checks",
+		},
 		{"PUT", "agent/service/register", `{"Name":"web","namespace":"shop"}`, 400, "no namespaces"},
 		{"PUT", "event/fire/e?tag=t", "", 400, "needs a service filter"},
 		{"PUT", "event/fire/e?node=(", "", 400, "invalid filter"},
@@ -75,7 +78,8 @@ func TestReplacingTheChecksEndsMaintenance(t *testing.T) {
 
 func TestFailuresBeforeWarning(t *testing.T) {
 	run(t, options{}, func(t *testing.T, f *fleet) {
-		const failing = `tcp = "127.0.0.1:1" interval = "1s" failures_before_warning = 3 failures_before_critical = 5`
+		failing := `tcp = "` + testkit.Addr(t) +
+			`" interval = "1s" failures_before_warning = 3 failures_before_critical = 5`
 		f.newHost("a").define(`check { id = "up" status = "passing" ` + failing + ` } check { id = "down" ` +
 			failing + ` }`).start()
 		var seen []string

@@ -21,6 +21,7 @@ func TestEachRuleReportsItsProblem(t *testing.T) {
 		{"p/p_test.go", "package p; func TestF() { testkit.AtMost() }", "to a benchmark"},
 		{"p/p.go", `package p; var v = strings.Contains(err.Error(), "full")`, "text of an error"},
 		{"p/p.go", `package p; var v = e.Message != "" && e.Message == "full"`, "text of an error"},
+		{"p/p_test.go", `package p; var v = "http://169.254.169.254/"`, "metadata service"},
 		{workflow, "jobs:\n", "only the permission"},
 		{workflow, header + "  - uses: a/b@v1", "pin the action"},
 		{workflow, header + "  permissions: write-all", "only a job of release.yml"},

@@ -42,6 +42,8 @@ func (c *checker) checkSource(file, text string) error {
 		switch n := node.(type) {
 		case *ast.ImportSpec:
 			c.checkImport(file, n)
+		case *ast.BasicLit:
+			c.checkAddress(file, n)
 		case *ast.IfStmt:
 			c.checkHeader(n.Init)
 		case *ast.SwitchStmt:
@@ -109,6 +111,18 @@ func (c *checker) checkBounds(fn *ast.FuncDecl) {
 		if ok && (name.Sel.Name == "AtMost" || name.Sel.Name == "AtLeast") {
 			c.reportAt(name.Pos(), "a test ignores this bound: move it to a benchmark")
 		}
+	}
+}
+
+// metadataService matches the addresses at which clouds serve credentials.
+var metadataService = regexp.MustCompile(`169\.254\.(169\.254|170\.2)|fd00:ec2:|metadata\.google`)
+
+// pureTests have only tables for functions that open no connection.
+var pureTests = []string{"fsm/command/target_test.go", "service/registry/confine_test.go", "tools/style/main_test.go"}
+
+func (c *checker) checkAddress(file string, text *ast.BasicLit) {
+	if testCode.MatchString(file) && metadataService.MatchString(text.Value) && !slices.Contains(pureTests, file) {
+		c.reportAt(text.Pos(), "a failed guard would dial a metadata service: use the test's own listener")
 	}
 }
 

@@ -233,7 +233,7 @@ func TestDiscoveryRefusesAFaultyIssuer(t *testing.T) {
 		case "other":
 			fmt.Fprint(w, `{"issuer":"https://example.com"}`)
 		case "plain":
-			fmt.Fprintf(w, `{"issuer":"https://%s/plain","jwks_uri":"http://127.0.0.1:1"}`, r.Host)
+			fmt.Fprintf(w, `{"issuer":"https://%s/plain","jwks_uri":"http://%[1]s/keys"}`, r.Host)
 		case "moved":
 			http.Redirect(w, r, "/other", http.StatusFound)
 		default:

@@ -35,7 +35,7 @@ type body struct {
 
 const (
 	onNode    = `{"Node":"n","Address":"10.0.0.1",`
-	httpCheck = `"Name":"c","HTTP":"http://127.0.0.1:1","Interval":"1h","FailuresBeforeCritical":9`
+	httpCheck = `"Name":"c","HTTP":"http://$TARGET","Interval":"1h","FailuresBeforeCritical":9`
 	// alwaysRefused choose another catalog.
 	alwaysRefused = "Namespace Partition PeerName "
 	notRun        = "Args DockerContainerID UDP H2PING AliasNode AliasService"
@@ -43,8 +43,8 @@ const (
 
 var checkBases = map[string]string{
 	"TTL Status":      `"Name":"c","TTL":"1h"`,
-	"TCP TCPUseTLS":   `"Name":"c","TCP":"127.0.0.1:1","Interval":"1h"`,
-	"GRPC GRPCUseTLS": `"Name":"c","GRPC":"127.0.0.1:1","Interval":"1h"`,
+	"TCP TCPUseTLS":   `"Name":"c","TCP":"$TARGET","Interval":"1h"`,
+	"GRPC GRPCUseTLS": `"Name":"c","GRPC":"$TARGET","Interval":"1h"`,
 }
 
 // serverCheck adds the fields that Consul's agent accepts and its client lacks.
@@ -131,8 +131,8 @@ var samples = map[string]string{
 	"Header":             `{"X":["y"]}`,
 	"TTL Interval Timeout LockDelay DeregisterCriticalServiceAfter": `"50s"`,
 	"MaxAge StaleIfError WaitTime":                                  "1000000",
-	"HTTP":                                                          `"http://127.0.0.1:2"`,
-	"TCP GRPC":                                                      `"127.0.0.1:2"`,
+	"HTTP":                                                          `"http://$OTHER"`,
+	"TCP GRPC":                                                      `"$OTHER"`,
 	"Method":                                                        `"POST"`,
 	"Status":                                                        `"warning"`,
 	"Verb Behavior":                                                 `"delete"`,
@@ -193,6 +193,8 @@ func eachField(t *testing.T, of any, test func(t *testing.T, field, member strin
 type server struct {
 	*api.Client
 	addr string
+	// targets replaces $TARGET and $OTHER with reserved addresses, because the node runs checks.
+	targets *strings.Replacer
 }
 
 func startServer(t *testing.T) server {
@@ -202,11 +204,12 @@ func startServer(t *testing.T) server {
 		_, _, err := client.Catalog().Nodes(nil)
 		return err
 	})
-	return server{client, addr}
+	return server{client, addr, strings.NewReplacer("$TARGET", testkit.Addr(t), "$OTHER", testkit.Addr(t))}
 }
 
 func (s server) send(t *testing.T, method, path, body string) (status int, text string) {
 	t.Helper()
+	body = s.targets.Replace(body)
 	req, err := http.NewRequestWithContext(t.Context(), method, "http://"+s.addr+path, strings.NewReader(body))
 	if err != nil {
 		t.Fatal(err)
