@@ -185,9 +185,14 @@ func (a *Agent) MaintainLocal(ctx context.Context, c *request.Caller, id string,
 	})
 }
 
-// MaintainNode begins or ends the maintenance of the caller's agent. It needs checks: write, and
-// for the shared node also cluster: write.
+// MaintainNode begins or ends the maintenance of the caller's agent. It needs checks: write. A
+// remote caller can only end one, with cluster: write: it means its own host, but its agent is the
+// shared node, which has the instances of all remote callers.
 func (a *Agent) MaintainNode(ctx context.Context, c *request.Caller, m registrystate.Maintenance) error {
+	if m.Enable && a.AgentOf(c) == record.SharedNode {
+		return apierror.BadRequest("a remote caller has no node of its own, so this maintenance would stop the " +
+			"traffic to the instances of all remote callers: use /v1/agent/service/maintenance/ID, or run a host agent")
+	}
 	return a.store.Edit(ctx, c, func(e *edit.Edit) error {
 		return e.MaintainNode(a.AgentOf(c), m)
 	})

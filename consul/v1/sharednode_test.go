@@ -152,8 +152,7 @@ func TestPermissionsOnTheSharedNode(t *testing.T) {
 	s.Put("/v1/agent/service/register", `{"Name":"web","Address":"h"}`, web...).Want(200)
 	s.Put("/v1/agent/service/register", `{"Address":"h","Name":"db","ID":"web"}`, checks...).Want(403)
 	for target, body := range map[string]string{
-		"/v1/agent/maintenance?enable=true": "",
-		"/v1/agent/check/register":          `{"Name":"_node_maintenance","TTL":"1m"}`,
+		"/v1/agent/check/register": `{"Name":"_node_maintenance","TTL":"1m"}`,
 		"/v1/catalog/register": `{"Node":"KONSUL-cluster","Address":"h",` +
 			`"Check":{"CheckID":"_node_maintenance"}}`,
 		"/checks/_node_maintenance": `{"passive":true}`,
@@ -161,10 +160,23 @@ func TestPermissionsOnTheSharedNode(t *testing.T) {
 		s.PutJSON(target, body, checks...).Want(403)
 	}
 	require.Contains(t, string(s.Get("/v1/health/service/web?passing", web...).Body), `"web"`)
-	s.Put("/v1/agent/maintenance?enable=true", "", as(`{"checks":"write","cluster":"write"}`)...).Want(200)
+	operator := as(`{"checks":"write","cluster":"write"}`)
+	s.PutJSON("/checks/_node_maintenance", `{"passive":true}`, operator...).Want(200)
+	s.Put("/v1/agent/maintenance?enable=false", "", checks...).Want(403)
 	s.Delete("/checks/_node_maintenance?node=Konsul-Cluster", checks...).Want(403)
 	s.PutJSON("/checks/_node_maintenance/status", `{"status":"passing"}`, checks...).Want(403)
 	require.JSONEq(t, "[]", string(s.Get("/v1/health/service/web?passing", web...).Body))
+	s.Put("/v1/agent/maintenance?enable=false", "", operator...).Want(200)
+	require.Contains(t, string(s.Get("/v1/health/service/web?passing", web...).Body), `"web"`)
+}
+
+// `consul maint -enable` means the caller's own host.
+func TestARemoteCallerCannotPutTheOthersIntoMaintenance(t *testing.T) {
+	t.Parallel()
+	s := startMember(t, service.Config{})
+	s.Put("/v1/agent/service/register", `{"Name":"web","Address":"h"}`, forwarded...).Want(200)
+	wantInBody(t, s.Put("/v1/agent/maintenance?enable=true", "", forwarded...).Want(400), "service/maintenance/ID")
+	require.True(t, responseHas(t, s, "/v1/health/service/web?passing", `"web"`))
 }
 
 // The shared node has one set of ids, but the native API has one for each service.
