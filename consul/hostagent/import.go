@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 
@@ -65,4 +66,21 @@ func (im Import) Run() (*v1.Definitions, error) {
 	// Root runs the import to read Consul's files, but the agent must be able to open the result.
 	ownerErr := filesys.InheritOwner(im.DataDir, filepath.Join(im.DataDir, lockName), path)
 	return all, errors.Join(cmp.Or(err, ownerErr), s.file.lock.Close())
+}
+
+// checkImported refuses the first start beside a Consul agent that may have saved records. Without
+// them, instances would be missing, and those in maintenance would get traffic. A directory that
+// the agent's user cannot search counts as one with records.
+func checkImported(consulDir, dataDir string) error {
+	isMissing := func(dir, name string) bool {
+		_, err := os.Stat(filepath.Join(dir, name))
+		return errors.Is(err, fs.ErrNotExist)
+	}
+	if consulDir == "" || !isMissing(dataDir, fileName) ||
+		isMissing(consulDir, "services") && isMissing(consulDir, "checks") {
+		return nil
+	}
+	return fmt.Errorf("%[1]s may have registrations and maintenance of Consul's agent, which this host would lose: "+
+		"first run `konsul host-agent import %[1]s --data-dir %[2]s` as in docs/guides/migration.md#each-host; "+
+		"to start without them, remove data_dir from the files in --config-dir", consulDir, dataDir)
 }

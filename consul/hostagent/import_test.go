@@ -167,6 +167,27 @@ func TestTheImportNamesWhatCannotMove(t *testing.T) {
 	})
 }
 
+func TestAnAgentDoesNotStartBeforeTheImport(t *testing.T) {
+	for _, saved := range []string{"services", "checks"} {
+		t.Run(saved, func(t *testing.T) {
+			run(t, options{}, func(t *testing.T, f *fleet) {
+				h := f.newHost("a")
+				im := h.consulAgent("", map[string]string{})
+				definitions := fmt.Sprintf("data_dir = %q", im.ConsulDir)
+				f.newHost("fresh").define(definitions).start() // Consul has saved nothing yet
+
+				require.NoError(t, os.Mkdir(filepath.Join(im.ConsulDir, saved), 0o700))
+				h.define(definitions)
+				for range 2 { // systemd tries again
+					require.ErrorContains(t, h.tryStart(), "konsul host-agent import "+im.ConsulDir)
+				}
+				h.runImport(im)
+				h.start()
+			})
+		})
+	}
+}
+
 // With tokens the servers remove the instance, and without them the agent does.
 func TestAnAgentWithoutTheImportNamesWhatItRemoves(t *testing.T) {
 	for _, acl := range []bool{false, true} {
@@ -182,7 +203,6 @@ func TestAnAgentWithoutTheImportNamesWhatItRemoves(t *testing.T) {
 					h.settings.Tokens.Default, _ = f.token(webRules, 0)
 				}
 				log := h.start().logged()
-				assert.Contains(t, log, "konsul host-agent import")
 				assert.Contains(t, log, "service=exporter")
 				assert.Contains(t, log, "check=_node_maintenance")
 				assert.NotContains(t, log, "service=web")

@@ -43,8 +43,8 @@ type Definitions struct {
 	// Problems describes the definitions that are not served as they are written:
 	// "FILE:LINE: effect: reason". If there are any, NodeChecks has a check that lists them.
 	Problems []string
-	// HasDataDir is set if a file has Consul's data_dir, where its agent keeps further records.
-	HasDataDir bool
+	// DataDir is Consul's data_dir, where its agent keeps further records; "" if no file has it.
+	DataDir string
 }
 
 // DefinedInstance is an instance with all its checks. It has no node, and an address only if its
@@ -216,7 +216,9 @@ func (l *loader) file(name string, src []byte) error {
 			if m.Is("watches") && len(m.Elements()) > 0 {
 				l.leftBehind = append(l.leftBehind, m.Place.String()+": watches do not run: "+settingHints["watches"])
 			}
-			l.HasDataDir = l.HasDataDir || m.Key == "data_dir"
+			if dir, ok := m.Value.(string); ok && m.Key == "data_dir" {
+				l.DataDir = dir
+			}
 		}
 	}
 	return nil
