@@ -99,11 +99,11 @@ func (s *Server) masterKeys() (*encryption.Keys, error) {
 		return nil, nil
 	}
 	keys, err := encryption.ReadKeyFile(path)
+	if err == nil {
+		err = secretfile.Check(path)
+	}
 	if err != nil {
 		return nil, secretfile.Explain(fmt.Errorf("%w (persistence.encryption.key_file)", err))
-	}
-	if keys.Exposed {
-		s.log.Warn("other users of this machine can read the key file: chmod 600", "path", path)
 	}
 	return keys, nil
 }

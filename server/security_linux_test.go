@@ -14,24 +14,22 @@ import (
 	"github.com/neogan74/konsul/server/config"
 )
 
-// In a container chmod fails, so the errors say what to change outside.
+// A node refuses a file that it may not read, and one that all users may read. In a container chmod
+// fails, so the errors say what to change outside.
 func TestErrorsAboutFilesWithSecretsSayWhatToDo(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "secret")
 	require.NoError(t, os.WriteFile(file, []byte(encryption.NewKeyLine()), 0o600))
-	for name, c := range map[string]struct {
-		set     func(*config.Result)
-		private bool // the node refuses a file that all users may read
-	}{
-		"tls.cluster_key_file": {func(c *config.Result) { c.TLS.ClusterKeyFile = file }, true},
-		"tls.peer.key_file": {func(c *config.Result) {
+	for name, set := range map[string]func(*config.Result){
+		"tls.cluster_key_file": func(c *config.Result) { c.TLS.ClusterKeyFile = file },
+		"tls.peer.key_file": func(c *config.Result) {
 			c.TLS.Peer.CertFile, c.TLS.Peer.KeyFile, c.TLS.Peer.CAFile = file, file, file
-		}, true},
-		"acl.bootstrap_token_file": {func(c *config.Result) { c.ACL.BootstrapTokenFile = file }, true},
-		"tls.key_file":             {func(c *config.Result) { c.TLS.CertFile, c.TLS.KeyFile = file, file }, false},
-		"encryption.key_file":      {func(c *config.Result) { c.Persistence.Encryption.KeyFile = file }, false},
+		},
+		"acl.bootstrap_token_file": func(c *config.Result) { c.ACL.BootstrapTokenFile = file },
+		"tls.key_file":             func(c *config.Result) { c.TLS.CertFile, c.TLS.KeyFile = file, file },
+		"encryption.key_file":      func(c *config.Result) { c.Persistence.Encryption.KeyFile = file },
 	} {
 		s := &Server{cfg: new(config.Result), log: hclog.NewNullLogger()}
-		c.set(s.cfg)
+		set(s.cfg)
 		read := func() (err error) {
 			_, err = openCredentials(s.cfg, s.log)
 			if err == nil {
@@ -40,12 +38,9 @@ func TestErrorsAboutFilesWithSecretsSayWhatToDo(t *testing.T) {
 			return err
 		}
 		require.NoError(t, os.Chmod(file, 0))
-		errs := []error{withoutRoot(read)}
-		if c.private {
-			require.NoError(t, os.Chmod(file, 0o644))
-			errs = append(errs, read())
-		}
-		for _, err := range errs {
+		unreadable := withoutRoot(read)
+		require.NoError(t, os.Chmod(file, 0o644))
+		for _, err := range []error{unreadable, read()} {
 			for _, says := range []string{file, "group_add", "defaultMode"} {
 				require.ErrorContains(t, err, says, name)
 			}

@@ -84,6 +84,7 @@ func TestNewFilesReplaceOldOnesOnlyIfTheyAreGood(t *testing.T) {
 		"no certificate":               func() { require.NoError(t, os.WriteFile(files.Cert, []byte("x"), 0o600)) },
 		"no file":                      func() { require.NoError(t, os.Remove(files.Cert)) },
 		"an expired one":               func() { ca.Write("node", expired) },
+		"a key that all can read":      func() { require.NoError(t, os.Chmod(files.Key, 0o644)) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			key, err := os.ReadFile(files.Key)
@@ -97,6 +98,7 @@ func TestNewFilesReplaceOldOnesOnlyIfTheyAreGood(t *testing.T) {
 			require.Equal(t, 1, strings.Count(log.String(), "[ERROR]"), log.String())
 			require.NoError(t, os.WriteFile(files.Cert, good, 0o600))
 			require.NoError(t, os.WriteFile(files.Key, key, 0o600))
+			require.NoError(t, os.Chmod(files.Key, 0o640))
 			open.Reload()
 			require.NoError(t, open.Problem())
 			first = inUse()

@@ -17,6 +17,7 @@ import (
 
 	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/internal/security/pemfile"
+	"github.com/neogan74/konsul/internal/security/secretfile"
 )
 
 // lookEvery is the interval at which the files, which are small, are read again.
@@ -65,9 +66,6 @@ func Open(o Options) (*Files, error) {
 	}
 	f.seen = contents
 	f.now.Store(now)
-	if info, err := os.Stat(o.KeyFile); err == nil && info.Mode().Perm()&0o004 != 0 {
-		o.Logger.Warn("other users of this machine can read the private key: chmod 600", "path", o.KeyFile)
-	}
 	return f, nil
 }
 
@@ -146,8 +144,12 @@ func (f *Files) Reload() {
 	f.failed = err
 }
 
-// read returns the contents of the certificate, key and client authority files.
+// read returns the contents of the certificate, key and client authority files. It refuses a key
+// that other users can read.
 func (f *Files) read() (contents [3][]byte, err error) {
+	if err := secretfile.Check(f.o.KeyFile); err != nil {
+		return contents, err
+	}
 	for i, path := range []string{f.o.CertFile, f.o.KeyFile, f.o.ClientCAFile} {
 		if path == "" {
 			continue

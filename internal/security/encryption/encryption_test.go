@@ -38,8 +38,8 @@ func TestKeyFile(t *testing.T) {
 		t.Fatal("two new keys are equal")
 	}
 	keys := readKeys(t, "# in use\n", a, "\n", "  "+b)
-	if len(keys.list) != 2 || keys.ID() != readKeys(t, a).ID() || keys.Exposed {
-		t.Fatalf("%d keys, first %s, exposed %v", len(keys.list), keys.ID(), keys.Exposed)
+	if len(keys.list) != 2 || keys.ID() != readKeys(t, a).ID() {
+		t.Fatalf("%d keys, first %s", len(keys.list), keys.ID())
 	}
 	short := base64.StdEncoding.EncodeToString(make([]byte, 16)) + "\n"
 	many := make([]string, 0, maxKeys+1)
@@ -69,19 +69,13 @@ func TestKeyFile(t *testing.T) {
 
 func TestKeyFileMode(t *testing.T) {
 	path := keyFile(t, NewKeyLine())
-	for mode, want := range map[os.FileMode]struct{ ok, exposed bool }{
-		0o600: {true, false},
-		0o400: {true, false},
-		0o440: {true, false},
-		0o444: {true, true},
-		0o620: {false, false},
-		0o602: {false, false},
+	for mode, ok := range map[os.FileMode]bool{
+		0o600: true, 0o400: true, 0o440: true, 0o444: true, 0o620: false, 0o602: false,
 	} {
 		if err := os.Chmod(path, mode); err != nil {
 			t.Fatal(err)
 		}
-		keys, err := ReadKeyFile(path)
-		if (err == nil) != want.ok || (err == nil && keys.Exposed != want.exposed) {
+		if _, err := ReadKeyFile(path); (err == nil) != ok {
 			t.Errorf("mode %v: %v", mode, err)
 		}
 	}

@@ -48,9 +48,6 @@ type masterKey struct {
 // data encrypted with an earlier key stays readable. They are safe for concurrent use.
 type Keys struct {
 	list []masterKey
-	// Exposed is set if all users can read the file. Group access is allowed, because containers
-	// get secrets that way.
-	Exposed bool
 }
 
 // NewKeyLine makes a random key as a line of a key file.
@@ -96,12 +93,7 @@ func readKeyFile(path string) (*Keys, error) {
 	if len(text) > maxKeyFile {
 		return nil, fmt.Errorf("it is larger than %d bytes", maxKeyFile)
 	}
-	keys, err := parseKeys(text)
-	if err != nil {
-		return nil, err
-	}
-	keys.Exposed = info.Mode().Perm()&0o004 != 0
-	return keys, nil
+	return parseKeys(text)
 }
 
 func parseKeys(text []byte) (*Keys, error) {
