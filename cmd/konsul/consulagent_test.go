@@ -11,6 +11,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 func TestAHostAgentWarnsAboutExposedTokenFiles(t *testing.T) {
@@ -40,7 +42,7 @@ func TestRootImportsAHostForTheOwnerOfTheDirectory(t *testing.T) {
 	require.FileExists(t, filepath.Join(data, "host.json"))
 	require.Empty(t, filesOfRoot(t, data))
 
-	code, _, stderr = command(t, nil, "host-agent", "--servers=127.0.0.1:1", "--advertise-addr=127.0.0.1",
+	code, _, stderr = command(t, nil, "host-agent", "--servers="+testkit.Addr(t), "--advertise-addr=127.0.0.1",
 		"--http-addr=127.0.0.1:0", "--dns-addr=", "--data-dir", data)
 	require.Equal(t, 1, code, stderr)
 	require.Contains(t, stderr, "sudo -u")

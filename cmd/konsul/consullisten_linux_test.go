@@ -182,7 +182,7 @@ func TestWrongListenersOfAHostAgent(t *testing.T) {
 		"--dns-recursors=dns.example":    "not an IP address",
 		"--dns-recursors=127.0.0.1:8600": "is this agent",
 	} {
-		code, _, stderr := command(t, nil, "host-agent", "--servers=127.0.0.1:1", flag)
+		code, _, stderr := command(t, nil, "host-agent", "--servers="+testkit.Addr(t), flag)
 		assert.Equal(t, exitUsage, code, flag)
 		assert.Contains(t, stderr, want)
 	}
@@ -201,7 +201,7 @@ func TestTheAddressOfAHostWhoseResolverIsItsAgent(t *testing.T) {
 	var f hostFlags
 	f.Servers.Addresses = []string{"konsul.test"}
 	f.DNS.Recursors = []string{startRecursor(t, "127.0.0.1")}
-	address, err := f.chooseAddress(t.Context(), resolverAt("127.0.0.1:1"))
+	address, err := f.chooseAddress(t.Context(), resolverAt(testkit.Addr(t)))
 	require.NoError(t, err)
 	assert.Equal(t, "127.0.0.1", address)
 }

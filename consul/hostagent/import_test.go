@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/consul/hostagent"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // consulAgent writes a definition file and the data directory of a Consul agent.
@@ -138,7 +139,7 @@ func TestTheImportNamesWhatCannotMove(t *testing.T) {
 				"checks/4":   savedCheck("empty", "web", "null"),
 				"checks/5":   savedCheck("hourly", "web", `{"TTL":"1h","DeregisterCriticalServiceAfter":"1m"}`),
 				"checks/6": savedCheck("slow", "web",
-					`{"TCP":"127.0.0.1:1","Interval":"10m","SuccessBeforePassing":2,`+
+					`{"TCP":"`+testkit.Addr(t)+`","Interval":"10m","SuccessBeforePassing":2,`+
 						`"DeregisterCriticalServiceAfter":"1m"}`),
 			})
 		im.DryRun = true
