@@ -75,6 +75,11 @@ func (f *faults) foreign(s foundNode) error {
 func (f *faults) checkJoinAddresses(ctx context.Context) {
 	for len(f.cfg.Join) > 0 && !f.store.Removed() {
 		v := f.finder.discoverQuietly(ctx, f.cfg.Join)
+		// A node that serves nothing, such as a first node without its disk, is no cluster to join.
+		found := len(v.nodes)
+		v.nodes = slices.DeleteFunc(v.nodes, func(s foundNode) bool {
+			return s.status.State == "diverged" && s.status.ClusterID != f.store.ClusterID()
+		})
 		var wrong error
 		for _, s := range v.nodes {
 			if id := s.status.ClusterID; id != "" && id != f.store.ClusterID() {
@@ -93,7 +98,7 @@ func (f *faults) checkJoinAddresses(ctx context.Context) {
 			f.wrongCluster = wrong
 			f.mu.Unlock()
 		}
-		onlySelf := len(v.nodes) == 0 && len(v.unreachable) == 0
+		onlySelf := found == 0 && len(v.unreachable) == 0
 		if foundOwn || onlySelf {
 			return
 		}

@@ -15,11 +15,12 @@ import (
 )
 
 // Diverged returns ErrDiverged, with the evidence and the repair command, if this node's data
-// differs from that of a majority of the voters. The result stays the same after a restart.
+// differs from that of a majority of the voters. A node that may have formed a second cluster is
+// out of service in the same way; see secondCluster. The result stays the same after a restart.
 func (n *node) Diverged() error {
 	evidence := n.id.Diverged()
 	if evidence == "" {
-		return nil
+		return n.secondCluster()
 	}
 	return fmt.Errorf("%w: %s: stop it and run `konsul cluster reset --data-dir %s --http-addr OTHER-NODES`, "+
 		`which keeps the old data; see docs/guides/diverged-node.md`, ErrDiverged, evidence, n.cfg.DataDir)

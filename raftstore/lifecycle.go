@@ -29,6 +29,7 @@ func (s *Store) loops(ticks *clustertime.Ticker) []loop {
 	return []loop{
 		{"leadership", s.leadership.watch},
 		{"removal", s.removal.watch},
+		{"calls of absent members", s.callAbsent},
 		{"proposal queue", s.queue.run},
 		{"commit index", func() { s.commits.Run(s.stopping) }},
 		{"commit notices", s.sendCommits},

@@ -24,7 +24,11 @@ func (s *Store) Bootstrap(clusterID string, format uint32, servers []Server) err
 	if err := s.usable(); err != nil {
 		return err
 	}
-	if err := s.id.Form(clusterID, format); err != nil {
+	var alone time.Time
+	if len(servers) == 1 {
+		alone = s.cfg.WallClock()
+	}
+	if err := s.id.Form(clusterID, format, alone); err != nil {
 		return err
 	}
 	if err := future.Await(s.stopping, s.raft.BootstrapCluster(Configuration(servers))); err != nil {

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/neogan74/konsul/fsm"
+	"github.com/neogan74/konsul/internal/clock/mono"
 	"github.com/neogan74/konsul/internal/peer"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/raftstore/datadir"
@@ -52,6 +53,8 @@ type node struct {
 	removedAt atomic.Uint64
 	// halted is the result of haltErr.
 	halted atomic.Pointer[error]
+	// loggedForeign is when calledByForeign last logged a warning.
+	loggedForeign mono.Instant
 
 	// up is closed when the node is open. closing ends when it accepts no new work, stopping when
 	// the goroutines of this package must end.

@@ -72,6 +72,12 @@ type hello struct {
 	nodeID    string
 }
 
+// isForeignTo reports whether the dialler wants to reach a member of another cluster than own.
+func (h hello) isForeignTo(own string) bool {
+	asMember := (h.kind == KindRaft || h.kind == KindRPC) && !strings.HasPrefix(h.clusterID, sameNodeQuestion)
+	return asMember && own != "" && h.clusterID != "" && h.clusterID != own && !sameCluster(own, h.clusterID)
+}
+
 // greet runs the dialler's side and returns the listener's node id, which must match certified
 // if that is set. The caller has set a deadline, which greet clears.
 func greet(conn net.Conn, h hello, certified string) (string, error) {

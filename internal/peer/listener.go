@@ -41,8 +41,11 @@ type Options struct {
 	// Network is nil for TCP.
 	Network Network
 	// Wrap is for tests of network faults; nil for none.
-	Wrap   WrapFunc
-	Logger hclog.Logger
+	Wrap WrapFunc
+	// Foreign, if set, is called before a member of another cluster is refused. The caller has
+	// passed TLS like any node.
+	Foreign func(nodeID, clusterID string)
+	Logger  hclog.Logger
 }
 
 // Listener owns the TCP port for connections between nodes and dispatches each by its kind:
@@ -245,6 +248,9 @@ func (l *Listener) handshake(raw net.Conn, taken bool) (net.Conn, hello, error) 
 	}
 	h, err := receive(conn, l.opts.Identity, certified, kinds(taken, certified), func(h hello) {
 		l.noteSameNode(h, raw.RemoteAddr())
+		if l.opts.Foreign != nil && !taken && h.isForeignTo(l.opts.Identity.ClusterID()) {
+			l.opts.Foreign(h.nodeID, h.clusterID)
+		}
 	})
 	return conn, h, err
 }

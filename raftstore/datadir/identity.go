@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"time"
 
 	"github.com/neogan74/konsul/internal/disk/statefile"
 	"github.com/neogan74/konsul/internal/failpoint"
@@ -33,6 +34,12 @@ type clusterRecord struct {
 	Format uint32 `json:"format,omitempty"`
 	// Skipped are the indexes of entries that have no effect here, in order, with commas; see Skip.
 	Skipped string `json:"skipped,omitempty"`
+	// Tokens says whether the last server on this directory required tokens.
+	Tokens Tokens `json:"tokens,omitempty"`
+	// BeganAlone is when this node formed a cluster of its own, in seconds since 1970; 0 = never.
+	BeganAlone int64 `json:"began_alone,omitempty"`
+	// CalledBy is the member of another cluster that has called this node soon after that.
+	CalledBy string `json:"called_by,omitempty"`
 }
 
 // Identity is the identity of this node, on disk and in memory.
@@ -116,16 +123,23 @@ func (id *Identity) ConfirmClusterID(clusterID string) error {
 
 // SetClusterID records that this node belongs to a cluster; it is durable on
 // return. Another cluster than the recorded one is refused.
-func (id *Identity) SetClusterID(clusterID string) error { return id.enter(clusterID, false, 0) }
+func (id *Identity) SetClusterID(clusterID string) error { return id.enter(clusterID, clusterRecord{}) }
 
-// Form is SetClusterID and SetFormat in one write, for a first member of a new cluster.
-func (id *Identity) Form(clusterID string, format uint32) error {
-	return id.enter(clusterID, false, format)
+// Form is SetClusterID and SetFormat in one write, for a first member of a new cluster. alone is
+// the time if it is the only member, and otherwise zero; see BeganAlone.
+func (id *Identity) Form(clusterID string, format uint32, alone time.Time) error {
+	first := clusterRecord{Format: format}
+	if !alone.IsZero() {
+		first.BeganAlone = alone.Unix()
+	}
+	return id.enter(clusterID, first)
 }
 
 // Join is SetClusterID for a cluster that exists already. A node without a cluster is Joining
 // afterwards.
-func (id *Identity) Join(clusterID string) error { return id.enter(clusterID, true, 0) }
+func (id *Identity) Join(clusterID string) error {
+	return id.enter(clusterID, clusterRecord{Joined: true})
+}
 
 // Joining reports whether this node has joined a cluster and has never had its state.
 func (id *Identity) Joining() bool {
@@ -133,7 +147,8 @@ func (id *Identity) Joining() bool {
 	return rec.Joined && rec.CaughtUp == 0
 }
 
-func (id *Identity) enter(clusterID string, joins bool, format uint32) error {
+// enter records the cluster, and the fields of how that say how this node has entered it.
+func (id *Identity) enter(clusterID string, how clusterRecord) error {
 	if clusterID == "" || len(clusterID) > 255 {
 		return fmt.Errorf("%w: cluster id must have 1 to 255 bytes", ErrBadConfig)
 	}
@@ -144,11 +159,12 @@ func (id *Identity) enter(clusterID string, joins bool, format uint32) error {
 	}
 	rec := id.rec
 	if rec.ClusterID == "" {
-		rec.ClusterID, rec.Joined = clusterID, joins
-		rec.LacksHistory = joins
+		rec.ClusterID, rec.Joined = clusterID, how.Joined
+		rec.LacksHistory = how.Joined
+		rec.BeganAlone = how.BeganAlone
 	}
-	if format > max(rec.Format, logformat.First) {
-		rec.Format = format
+	if how.Format > max(rec.Format, logformat.First) {
+		rec.Format = how.Format
 	}
 	return id.storeLocked(rec)
 }
@@ -180,13 +196,7 @@ func (id *Identity) Diverged() string { return id.record().Diverged }
 // SetDiverged records how this node's data differs from the majority's; "" removes the record.
 // After an error the change holds until the process ends.
 func (id *Identity) SetDiverged(evidence string) error {
-	id.mu.Lock()
-	defer id.mu.Unlock()
-	rec := id.rec
-	rec.Diverged = evidence
-	err := id.storeLocked(rec)
-	id.rec.Diverged = evidence
-	return err
+	return id.insist(func(rec *clusterRecord) { rec.Diverged = evidence })
 }
 
 // Format returns the format that Form or SetFormat has recorded. Every member reads it.
@@ -230,6 +240,17 @@ func (id *Identity) update(change func(*clusterRecord)) error {
 	rec := id.rec
 	change(&rec)
 	return id.storeLocked(rec)
+}
+
+// insist is update, but the change holds in memory also after an error.
+func (id *Identity) insist(change func(*clusterRecord)) error {
+	id.mu.Lock()
+	defer id.mu.Unlock()
+	rec := id.rec
+	change(&rec)
+	err := id.storeLocked(rec)
+	change(&id.rec)
+	return err
 }
 
 func (id *Identity) storeLocked(rec clusterRecord) error {

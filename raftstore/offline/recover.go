@@ -91,7 +91,8 @@ func Recover(
 		return plan, err
 	}
 	// This node's data is the cluster's from now on.
-	if err := errors.Join(r.ID.SetRemoved(false), r.ID.SetDiverged(""), r.ID.SetCaughtUp(plan.Index)); err != nil {
+	err = errors.Join(r.ID.SetRemoved(false), r.ID.SetDiverged(""), r.ID.Establish(), r.ID.SetCaughtUp(plan.Index))
+	if err != nil {
 		return plan, err
 	}
 	if plan.Term > r.Log.Stable.Term() { // a start would refuse such an old vote file
