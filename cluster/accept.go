@@ -29,6 +29,7 @@ func (b *bootstrapper) agree(_ context.Context, req BootstrapRequest) (Bootstrap
 	resp.Incarnation = b.store.Incarnation()
 	resp.APIAddress = b.cfg.APIAddr
 	resp.HasState = b.store.HasState()
+	resp.Protection = b.cfg.Protection
 	return resp, err
 }
 
@@ -46,6 +47,8 @@ func (b *bootstrapper) vote(req BootstrapRequest) (BootstrapResponse, error) {
 		return BootstrapResponse{OK: true}, nil
 	case b.cfg.BootstrapExpect == 0 || req.Expect != b.cfg.BootstrapExpect:
 		return BootstrapResponse{Reason: "this node has a different bootstrap_expect"}, nil
+	case req.Protection != b.cfg.Protection:
+		return BootstrapResponse{Reason: otherProtection}, nil
 	case b.store.ClusterID() != "" && b.votes.decided() == nil:
 		return BootstrapResponse{Reason: "this node is joining cluster " + b.store.ClusterID()}, nil
 	case req.Phase == PhasePrepare:

@@ -49,6 +49,11 @@ func (m *Manager) join(ctx context.Context, req JoinRequest) (JoinResponse, erro
 	} else if req.ClusterID != "" && req.ClusterID != own {
 		return JoinResponse{}, wrongCluster(req.ClusterID, own)
 	}
+	if entersEmpty(req) { // a leader of an earlier version does not check this
+		if err := checkProtection(req.NodeID, req.Protection, m.cfg.NodeID, m.cfg.demands()); err != nil {
+			return JoinResponse{}, err
+		}
+	}
 	resp, err := m.onLeader(ctx, methodJoin, req, true, m.leader.join)
 	if errors.Is(err, raftstore.ErrNoLeader) {
 		return resp, m.members.explainNoLeader(req, err)
@@ -101,6 +106,9 @@ func (l *leader) join(ctx context.Context, req JoinRequest) (JoinResponse, error
 	}
 	if own := l.store.ClusterID(); req.ClusterID != "" && req.ClusterID != own {
 		return JoinResponse{}, wrongCluster(req.ClusterID, own)
+	}
+	if err := l.checkNewMember(ctx, req); err != nil { // before the lock, because it asks other nodes
+		return JoinResponse{}, err
 	}
 	l.changes.lock()
 	defer l.changes.unlockAndWake()

@@ -161,6 +161,7 @@ func (b *bootstrapper) runPhase(
 ) ([]BootstrapMember, *BootstrapValue, error) {
 	req.From = b.cfg.NodeID
 	req.Expect = b.cfg.BootstrapExpect
+	req.Protection = b.cfg.Protection
 	own, err := b.agree(ctx, req)
 	if err != nil {
 		return nil, nil, err
@@ -182,6 +183,9 @@ func (b *bootstrapper) runPhase(
 		case a.Decided && a.Value != nil:
 			return nil, nil, b.finish(ctx, a.Value)
 		case a.NodeID != members[i].ID: // a different node responds at its address
+			continue
+		case a.Protection != b.cfg.Protection: // a node of an earlier version agrees anyway
+			b.faults.reportRefusal(fmt.Errorf("no cluster forms with node %s: %s", a.NodeID, otherProtection))
 			continue
 		case !a.OK:
 			b.highestRound = max(b.highestRound, a.Promised.Round)

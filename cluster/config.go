@@ -39,6 +39,10 @@ type Config struct {
 	// TLS says whether nodes authenticate each other. If so, they form a cluster over the Raft
 	// port. With Permissive, they also use the API for nodes without TLS.
 	TLS, Permissive bool
+	// Protection is this node's. It admits only new members that have it, too, except that with
+	// AdmitUnencrypted they need no encryption.
+	Protection       Protection
+	AdmitUnencrypted bool
 	// Network carries discovery and joins; nil = the system's resolver and TCP.
 	Network Network
 	// ClientTLS returns the configuration for a request over HTTPS; nil = the system's authorities.

@@ -40,6 +40,8 @@ type formingCaller interface {
 type foundNode struct {
 	endpoint
 	status Status
+	// needsTokens is set if its API has handed the connection over; see NodeProtocol.
+	needsTokens bool
 }
 
 // discovery is the result of querying the join addresses.
@@ -162,6 +164,7 @@ func (f *finder) askStatus(ctx context.Context, e endpoint) (*foundNode, error) 
 	base := e.base
 	conn, err := f.http.status(ctx, e, &s.status)
 	if conn != nil {
+		s.needsTokens = true
 		err = exchange(ctx, f.over(conn), base, methodStatus, none{}, &s.status)
 	}
 	if errors.Is(err, peer.ErrSameNode) { // this node refuses calls to itself

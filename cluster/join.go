@@ -1,13 +1,16 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/neogan74/konsul/internal/clock/sleep"
+	"github.com/neogan74/konsul/internal/logformat"
 	"github.com/neogan74/konsul/raftstore"
 )
 
@@ -47,7 +50,7 @@ func (m *Manager) attempt(ctx context.Context) error {
 	} else {
 		m.notices.log(hclog.Info, "join", "waiting for a cluster", "join", m.cfg.Join)
 	}
-	if errors.Is(err, ErrMemberExists) || errors.Is(err, ErrNotAdmitted) {
+	if errors.Is(err, ErrMemberExists) || errors.Is(err, ErrNotAdmitted) || isUnprotected(err) {
 		m.faults.reportRefusal(err)
 	} else if err != nil && ctx.Err() == nil {
 		m.notices.log(hclog.Warn, "join failed", "could not join yet, trying again", "error", err)
@@ -76,6 +79,10 @@ func (m *Manager) joinAny(ctx context.Context, nodes []foundNode) error {
 				nodes[0].base, first, s.base, other, raftstore.ErrWrongCluster)
 		}
 	}
+	// Earlier versions neither check this node's protection nor forward it, so they come last.
+	slices.SortStableFunc(nodes, func(a, b foundNode) int {
+		return cmp.Compare(b.status.NewestFormat, a.status.NewestFormat)
+	})
 	var last error
 	for _, s := range nodes {
 		_, err := m.joinThrough(ctx, s)
@@ -83,7 +90,7 @@ func (m *Manager) joinAny(ctx context.Context, nodes []foundNode) error {
 			return nil
 		}
 		last = fmt.Errorf("joining through %s: %w", s.base, err)
-		if ctx.Err() != nil {
+		if ctx.Err() != nil || isUnprotected(err) {
 			break
 		}
 	}
@@ -95,7 +102,16 @@ func (m *Manager) joinThrough(ctx context.Context, s foundNode) (JoinResponse, e
 	ctx, cancel := context.WithTimeout(ctx, m.time.joinCall)
 	defer cancel()
 	var resp JoinResponse
-	if err := m.finder.askOutside(ctx, s, "/cluster/join", methodEnter, m.announcement(false), &resp); err != nil {
+	req := m.announcement(false)
+	if s.status.NewestFormat >= logformat.V7 { // the API of an earlier version refuses the field
+		req.Protection = m.cfg.Protection
+	} else if s.needsTokens && entersEmpty(req) {
+		err := checkProtection(req.NodeID, m.cfg.Protection, s.status.NodeID, Protection{Tokens: true})
+		if err != nil {
+			return resp, err
+		}
+	}
+	if err := m.finder.askOutside(ctx, s, "/cluster/join", methodEnter, req, &resp); err != nil {
 		return resp, err
 	}
 	if resp.ClusterID == "" {
@@ -108,7 +124,7 @@ func (m *Manager) joinThrough(ctx context.Context, s foundNode) (JoinResponse, e
 // leader has reached it. It may be repeated. Errors: ErrWrongCluster if this node has the state of
 // another cluster; ErrNotFormed if the node at addr has no cluster; ErrUnreachable if there is no
 // node; raftstore.ErrRemoved if this node was removed; ErrMemberExists if the member with this
-// node's id has another data directory; ErrNotAdmitted.
+// node's id has another data directory; ErrNotAdmitted; *InvalidError.
 func (m *Manager) SendJoin(ctx context.Context, addr string) (JoinResponse, error) {
 	var resp JoinResponse
 	if m.store.Removed() {

@@ -45,6 +45,8 @@ func (p *poller) ownInfo() nodeInfo {
 		Incarnation:   p.store.Incarnation(),
 		Version:       p.cfg.Version,
 		Format:        p.cfg.NewestFormat,
+		Protection:    p.cfg.Protection,
+		Demands:       p.cfg.demands(),
 		Diverged:      p.store.Diverged() != nil,
 		DiskFree:      space.Free,
 		DiskWanted:    space.Wanted,

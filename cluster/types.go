@@ -16,6 +16,8 @@ type (
 	JoinRequest = wire.JoinRequest
 	// JoinResponse is the result of a JoinRequest.
 	JoinResponse = wire.JoinResult
+	// Protection says how a node protects the data.
+	Protection = wire.Protection
 )
 
 // BootstrapMember is one node of a new cluster.
@@ -57,6 +59,8 @@ type BootstrapRequest struct {
 	Expect int             `json:"expect"`
 	Ballot Ballot          `json:"ballot"`
 	Value  *BootstrapValue `json:"value,omitempty"` // accept and decide
+	// Protection is the proposer's, in prepare and accept.
+	Protection Protection `json:"protection,omitzero"`
 }
 
 // BootstrapResponse is the response to a BootstrapRequest. If OK is false, it has the reason and
@@ -72,6 +76,7 @@ type BootstrapResponse struct {
 	Accepted    Ballot          `json:"accepted"`
 	Value       *BootstrapValue `json:"value,omitempty"` // the accepted value
 	Decided     bool            `json:"decided"`         // set if Value is the decided value
+	Protection  Protection      `json:"protection,omitzero"`
 }
 
 // nodeInfo is a node's response over internal/peer.
@@ -95,6 +100,9 @@ type nodeInfo struct {
 	DiskFree      int64  `json:"disk_free,omitempty"`
 	DiskWanted    int64  `json:"disk_wanted,omitempty"`
 	Clock         int64  `json:"clock,omitempty"` // the wall clock, in milliseconds since 1970
+
+	Protection Protection `json:"protection,omitzero"`
+	Demands    Protection `json:"demands,omitzero"` // of new members
 
 	HistorySeconds      int64 `json:"history_seconds,omitempty"`
 	HistoryQuietSeconds int64 `json:"history_quiet_seconds,omitempty"`

@@ -63,6 +63,7 @@ persistence:
     # backup_dir; from the node's first start on, or never. Set both options or neither.
     enabled: false                     # [KONSUL_ENCRYPTION_ENABLED]
     key_file: ""                       # [KONSUL_ENCRYPTION_KEY_FILE]
+    admit_unencrypted: false           # [KONSUL_ENCRYPTION_ADMIT_UNENCRYPTED] true: nodes without a key may join
 
 raft:
   # Empty = random, kept in the data directory.                         [KONSUL_RAFT_NODE_ID]

@@ -13,8 +13,8 @@ import (
 	"github.com/neogan74/konsul/server/config"
 )
 
-// checkDataDir refuses a data directory that this user or this version must not open. It only
-// reads.
+// checkDataDir refuses a data directory that this user, version or configuration must not open.
+// It only reads.
 func checkDataDir(cfg *config.Result) error {
 	if cfg.InMemory() {
 		return nil
@@ -25,6 +25,9 @@ func checkDataDir(cfg *config.Result) error {
 	}
 	if err := datadir.CheckFormat(dir); err != nil {
 		return err
+	}
+	if cfg.TokensUndecided() && datadir.TokensOf(dir) == datadir.TokensRequired {
+		return droppedTokens(cfg)
 	}
 	info, err := os.Stat(dir)
 	isShared := err == nil && info.Mode().Perm()&0o077 != 0

@@ -91,6 +91,9 @@ func (s *Server) clusterConfig() cluster.Config {
 		Audit:           s.audit.Member,
 		Backup:          s.backupStatus,
 	}
+	atRest := s.cfg.Persistence.Encryption
+	cfg.Protection = cluster.Protection{Tokens: s.cfg.ACL.Enabled, Encryption: atRest.KeyFile != ""}
+	cfg.AdmitUnencrypted = atRest.AdmitUnencrypted
 	if s.creds.api != nil {
 		cfg.ClientTLS = s.creds.api.Client
 	}

@@ -72,6 +72,9 @@ func (s *Server) start(clientToken string, fatal func(error)) error {
 	if err != nil {
 		return explainOpen(cfg, err)
 	}
+	if err := s.keepTokens(); err != nil {
+		return err
+	}
 	s.expiry = s.monitorCertificates()
 	metrics.MustRegister(s.expiry)
 	s.logIdentity()

@@ -3102,6 +3102,13 @@ components:
         rejoin: {type: boolean, description: Only nodes send it.}
         incarnation: {$ref: "#/components/schemas/Incarnation"}
         format: {type: integer, description: The newest log format that the node reads. Only nodes send it.}
+        protection: {$ref: "#/components/schemas/Protection"}
+    Protection:
+      type: object
+      description: How a node protects the data. Only nodes send it. A new node that lacks a protection of a member gets 400.
+      properties:
+        tokens: {type: boolean}
+        encryption: {type: boolean}
     Joined:
       type: object
       required: [message, cluster_id, node_id, leader_id, voter]
@@ -3147,6 +3154,7 @@ components:
         expect: {type: integer}
         ballot: {$ref: "#/components/schemas/Ballot"}
         value: {$ref: "#/components/schemas/FirstMembers"}
+        protection: {$ref: "#/components/schemas/Protection"}
     BootstrapVote:
       type: object
       required: [node_id, incarnation, api_address, ok, has_state, promised, accepted, decided]
@@ -3161,6 +3169,7 @@ components:
         accepted: {$ref: "#/components/schemas/Ballot"}
         value: {$ref: "#/components/schemas/FirstMembers"}
         decided: {type: boolean}
+        protection: {$ref: "#/components/schemas/Protection"}
     Ballot:
       type: object
       required: [round, node]

@@ -134,6 +134,14 @@ type JoinRequest struct {
 	Incarnation string `json:"incarnation,omitzero"`
 	// Format is the newest log format that the node reads. Only nodes send it.
 	Format uint32 `json:"format,omitzero"`
+	// Protection is that of the node. Only nodes send it.
+	Protection Protection `json:"protection,omitzero"`
+}
+
+// Protection says how a node protects the data.
+type Protection struct {
+	Tokens     bool `json:"tokens,omitzero"`     // its API requires tokens
+	Encryption bool `json:"encryption,omitzero"` // it encrypts its data directory
 }
 
 // JoinResult is the result of a join: the node is in the Raft configuration.

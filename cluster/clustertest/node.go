@@ -198,7 +198,11 @@ func respond(w http.ResponseWriter, v any, err error) {
 	w.Header().Set("Content-Type", "application/json")
 	if err != nil {
 		w.WriteHeader(http.StatusConflict)
-		v = map[string]string{"error": err.Error(), "code": code(err)}
+		body := map[string]string{"error": err.Error(), "code": code(err)}
+		if invalid, ok := errors.AsType[*cluster.InvalidError](err); ok {
+			body["field"] = invalid.Field
+		}
+		v = body
 	}
 	_ = json.NewEncoder(w).Encode(v)
 }

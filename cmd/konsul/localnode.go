@@ -81,7 +81,7 @@ func describeAccess(cfg *config.Result, dir string, acl *backup.ACLCounter) stri
 			"If you have no management token among them, run `konsul acl bootstrap --reset --data-dir " + dir +
 			"` before you start the node."
 	case acl.Tokens > 0:
-		return restored + "Start the node with acl.enabled: without it the node serves every request without a token."
+		return restored + "Start the node with acl.enabled set to true, or to false to ignore them."
 	case cfg.ACL.Enabled:
 		return "The backup has no tokens. " +
 			"Create the first one with acl.bootstrap_token_file, or with `konsul acl bootstrap` after the start."

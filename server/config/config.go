@@ -127,6 +127,8 @@ type Encryption struct {
 	// Enabled only confirms the intent: Load requires it to be true exactly if there is a KeyFile.
 	Enabled bool   `key:"enabled" env:"KONSUL_ENCRYPTION_ENABLED" doc:"true requires key_file; the default is true if there is one"`
 	KeyFile string `key:"key_file" env:"KONSUL_ENCRYPTION_KEY_FILE" doc:"file with the keys for encryption at rest, active key first (konsul keygen creates one); must be set from the node's first start"`
+
+	AdmitUnencrypted bool `key:"admit_unencrypted" env:"KONSUL_ENCRYPTION_ADMIT_UNENCRYPTED" doc:"let nodes without a key join; set it on all members to turn encryption off"`
 }
 
 // Raft configures the node's role in the cluster and the timing of the protocol.
