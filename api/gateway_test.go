@@ -3,10 +3,14 @@ package api
 import (
 	"encoding/binary"
 	"fmt"
+	"net"
 	"net/http"
 	"net/netip"
+	"strings"
+	"syscall"
 	"testing"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
 )
 
@@ -33,8 +37,21 @@ func TestAGatewayIsNotTheAddressOfACaller(t *testing.T) {
 		if !ip.IsGlobalUnicast() {
 			continue
 		}
-		o := &origin{s: new(Server), r: &http.Request{ProtoMajor: 2, RemoteAddr: netip.AddrPortFrom(ip, 1234).String()}}
+		s := &Server{machine: newMachine(hclog.NewNullLogger())}
+		o := &origin{s: s, r: &http.Request{ProtoMajor: 2, RemoteAddr: netip.AddrPortFrom(ip, 1234).String()}}
 		_, err := o.Address()
 		require.ErrorContains(t, err, "gateway")
 	}
+}
+
+func TestGatewaysAreKnownWhileTheAddressesCannotBeListed(t *testing.T) {
+	gateway := netip.MustParseAddr("192.0.2.1")
+	var log strings.Builder
+	m := machine{
+		listAddresses: func() ([]net.Addr, error) { return nil, syscall.EAFNOSUPPORT },
+		listGateways:  func() []netip.Addr { return []netip.Addr{gateway} },
+		log:           hclog.New(&hclog.LoggerOptions{Output: &log}),
+	}
+	require.True(t, m.isGateway(gateway))
+	require.Contains(t, log.String(), "AF_NETLINK")
 }

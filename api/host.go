@@ -10,6 +10,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
+
 	"github.com/neogan74/konsul/service/apierror"
 )
 
@@ -87,13 +89,20 @@ func proxied(r *http.Request) bool {
 // addressesAge is how long the list of this machine's addresses is used.
 const addressesAge = 10 * time.Second
 
-// machine has the addresses of this machine's interfaces and gateways. The zero value is ready to
-// use.
+// machine has the addresses of this machine's interfaces and gateways.
 type machine struct {
+	listAddresses func() ([]net.Addr, error)
+	listGateways  func() []netip.Addr
+	log           hclog.Logger
+
 	mu        sync.Mutex
 	read      time.Time
 	addresses []net.Addr
 	gateways  []netip.Addr
+}
+
+func newMachine(log hclog.Logger) machine {
+	return machine{listAddresses: net.InterfaceAddrs, listGateways: defaultGateways, log: log}
 }
 
 // refresh reads the addresses if they are old; the lock is held.
@@ -101,11 +110,18 @@ func (m *machine) refresh() {
 	if time.Since(m.read) <= addressesAge {
 		return
 	}
-	if all, err := net.InterfaceAddrs(); err == nil { // otherwise the last lists stay in use
-		m.addresses = all
-		m.gateways = defaultGateways()
-	}
 	m.read = time.Now()
+	all, err := m.listAddresses()
+	if err == nil {
+		m.addresses = all
+	} else {
+		m.log.Warn("cannot list the addresses of this machine, so its programs may count as remote: "+
+			"under systemd, add AF_NETLINK to RestrictAddressFamilies", "error", err)
+	}
+	// A lack of file descriptors hides the gateways too. Then the last list stays in use.
+	if gateways := m.listGateways(); err == nil || len(gateways) > 0 {
+		m.gateways = gateways
+	}
 }
 
 // isGateway reports whether ip is a default gateway of this machine. A gateway that translates

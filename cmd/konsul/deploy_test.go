@@ -127,3 +127,14 @@ func TestConsoleLinksOfComposeUsePublishedPorts(t *testing.T) {
 	n := start(t, quickElection, "--persistence-enabled=false", "--node-id=konsul2", "--http-console-links="+links[1])
 	require.Contains(t, n.body("/ui/"), `href="http://127.0.0.1:8502/ui/"`)
 }
+
+// Go lists the addresses of the machine through netlink.
+func TestTheUnitsAllowNetlink(t *testing.T) {
+	for _, unit := range []string{"konsul.service", "konsul-host-agent.service"} {
+		text, err := os.ReadFile("../../deploy/" + unit)
+		require.NoError(t, err)
+		for _, line := range regexp.MustCompile(`(?m)^RestrictAddressFamilies=.*`).FindAllString(string(text), -1) {
+			require.Contains(t, line, "AF_NETLINK", unit)
+		}
+	}
+}
