@@ -44,7 +44,9 @@ func openMemory(t *testing.T) persistence.Engine {
 
 func openBadger(t *testing.T, dir string, syncWrites bool) persistence.Engine {
 	t.Helper()
-	return open(t, persistence.Config{Enabled: true, Type: "badger", DataDir: dir, SyncWrites: syncWrites})
+	return open(t, persistence.Config{
+		Enabled: true, Type: "badger", DataDir: dir, SyncWrites: syncWrites, WALEnabled: true,
+	})
 }
 
 func TestMemoryEngine(t *testing.T) {
@@ -122,6 +124,8 @@ func TestNewEngineChecksItsConfig(t *testing.T) {
 		"unknown type": func(c *persistence.Config) { c.Type = "sqlite" },
 		"no type":      func(c *persistence.Config) { c.Type = "" },
 		"no directory": func(c *persistence.Config) { c.DataDir = "" },
+		"not enabled":  func(c *persistence.Config) { c.Enabled = false },
+		"only DataDir": func(c *persistence.Config) { *c = persistence.Config{DataDir: dir} },
 	} {
 		cfg := good
 		change(&cfg)
@@ -136,10 +140,11 @@ func TestNewEngineChecksItsConfig(t *testing.T) {
 		cfg    persistence.Config
 		memory bool
 	}{
-		"badger":          {good, false},
-		"memory":          {persistence.Config{Enabled: true, Type: "memory"}, true},
-		"disabled badger": {persistence.Config{Type: "badger", DataDir: dir}, true},
-		"the zero Config": {persistence.Config{}, true},
+		"badger":           {good, false},
+		"memory":           {persistence.Config{Enabled: true, Type: "memory"}, true},
+		"disabled badger":  {persistence.Config{Type: "badger"}, true},
+		"memory by choice": {persistence.Config{Type: "memory", DataDir: dir}, true},
+		"the zero Config":  {persistence.Config{}, true},
 	} {
 		e, err := persistence.NewEngine(c.cfg, hclog.NewNullLogger())
 		if err != nil {
@@ -151,6 +156,25 @@ func TestNewEngineChecksItsConfig(t *testing.T) {
 		if err := e.Close(); err != nil {
 			t.Error(err)
 		}
+	}
+}
+
+func TestAStoreSyncsUnlessTheProgramChoosesOtherwise(t *testing.T) {
+	for _, c := range []struct{ syncWrites, walEnabled, syncs bool }{
+		{false, false, true}, {true, false, true}, {true, true, true}, {false, true, false},
+	} {
+		dir := t.TempDir()
+		open(t, persistence.Config{
+			Enabled: true, Type: "badger", DataDir: dir, SyncWrites: c.syncWrites, WALEnabled: c.walEnabled,
+		})
+		require.Equal(t, !c.syncs, datadir.Unsynced(dir), "%+v", c)
+	}
+	for _, syncWrites := range []bool{false, true} {
+		dir := t.TempDir()
+		e, err := persistence.NewBadgerEngine(dir, syncWrites, nil)
+		require.NoError(t, err)
+		require.Equal(t, !syncWrites, datadir.Unsynced(dir))
+		require.NoError(t, e.Close())
 	}
 }
 

@@ -83,7 +83,10 @@ func (m *mover) value() string {
 // visitEngine restores the backup in an embedded store, changes the data, and saves it again.
 func (m *mover) visitEngine() {
 	t := m.t
-	cfg := persistence.Config{Enabled: m.random.IntN(3) > 0, Type: "badger", DataDir: m.dir, SyncWrites: m.sometimes()}
+	cfg := persistence.Config{Enabled: m.random.IntN(3) > 0, SyncWrites: m.sometimes(), WALEnabled: true}
+	if cfg.Enabled {
+		cfg.Type, cfg.DataDir = "badger", m.dir
+	}
 	e := open(t, cfg)
 	require.NoError(t, e.Restore(m.file))
 	for range 3 {

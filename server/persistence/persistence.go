@@ -22,8 +22,8 @@ import (
 // Engine is the interface to keys and services. It is safe for concurrent use.
 //
 // Keys are 1 to [MaxKeyLen] bytes of any kind, and values 0 to [MaxValueLen]. An Engine copies the
-// slices that it receives, and the slices that it returns belong to the caller. With SyncWrites,
-// which is the default of a node, a write is durable on return.
+// slices that it receives, and the slices that it returns belong to the caller. On disk, a write is
+// durable on return, unless you have turned syncs off.
 type Engine interface {
 	// Get returns the value of key, which is not nil, or ErrKeyNotFound.
 	Get(key string) ([]byte, error)
@@ -100,13 +100,16 @@ const (
 )
 
 // Config selects an embedded store. The zero value selects one in memory.
+//
+// A store on disk syncs each write, unless WALEnabled is set without SyncWrites. That is faster,
+// but a power cut may lose the last writes.
 type Config struct {
-	Enabled    bool   // false keeps the data in memory with either Type
+	Enabled    bool   // required for a store on disk
 	Type       string // TypeMemory or TypeBadger; required if Enabled
 	DataDir    string // the directory of the files; required with TypeBadger
 	BackupDir  string // the only directory for backups; empty allows any path
-	SyncWrites bool   // fsync each write; otherwise a power cut may lose the last writes
-	WALEnabled bool   // has no effect: the write-ahead log is always on
+	SyncWrites bool   // fsync each write, even with WALEnabled
+	WALEnabled bool   // without SyncWrites, write the log but do not wait for the disk
 }
 
 // The values of Config.Type.
@@ -127,6 +130,10 @@ type exporter = Exporter
 // NewEngine returns the *[BadgerEngine] or *[MemoryEngine] that cfg describes. log may be nil.
 // Errors: those of [NewBadgerEngine].
 func NewEngine(cfg Config, log hclog.Logger) (Engine, error) {
+	if !cfg.Enabled && cfg.Type != TypeMemory && cfg.DataDir != "" {
+		return nil, fmt.Errorf("%w: without Enabled, nothing would be stored in DataDir %q: "+
+			"set Enabled, or set Type to %q", ErrBadConfig, cfg.DataDir, TypeMemory)
+	}
 	if !cfg.Enabled && cfg.Type == "" {
 		cfg.Type = TypeMemory
 	}
@@ -148,10 +155,11 @@ func NewEngine(cfg Config, log hclog.Logger) (Engine, error) {
 	return e, nil
 }
 
-// NewBadgerEngine opens or creates a store in dataDir. syncWrites is as in [Config], and log may
-// be nil. Errors: [ErrBadConfig], [ErrLocked], [ErrNodeDirectory], [ErrCorrupt], [ErrDiskFull].
+// NewBadgerEngine opens or creates a store in dataDir. With syncWrites false, a power cut may lose
+// the last writes. log may be nil. Errors: [ErrBadConfig], [ErrLocked], [ErrNodeDirectory],
+// [ErrCorrupt], [ErrDiskFull].
 func NewBadgerEngine(dataDir string, syncWrites bool, log hclog.Logger) (*BadgerEngine, error) {
-	return openBadger(Config{DataDir: dataDir, SyncWrites: syncWrites}, log)
+	return openBadger(Config{DataDir: dataDir, SyncWrites: syncWrites, WALEnabled: true}, log)
 }
 
 // NewMemoryEngine returns an empty store that loses its data at Close. It has goroutines until
@@ -169,7 +177,7 @@ func openBadger(cfg Config, log hclog.Logger) (*BadgerEngine, error) {
 	if cfg.DataDir == "" {
 		return nil, fmt.Errorf("%w: type %q needs a data directory", ErrBadConfig, TypeBadger)
 	}
-	e, err := engineapi.Open(cfg.DataDir, cfg.BackupDir, cfg.SyncWrites, log)
+	e, err := engineapi.Open(cfg.DataDir, cfg.BackupDir, cfg.SyncWrites || !cfg.WALEnabled, log)
 	if err != nil {
 		return nil, err
 	}
