@@ -40,8 +40,7 @@ const adminWait = time.Minute
 // Node returns a client of one address only, with the same settings, token and connections. A name
 // counts as one node here: the first of its IP addresses that accepts a connection.
 //
-// If the client uses HTTPS for any of its addresses, an address without a scheme means HTTPS. So
-// the token does not go in plain text to the Peer.APIAddress of a member that speaks HTTP.
+// If the client uses HTTPS for any of its addresses, an address without a scheme means HTTPS.
 func (c Cluster) Node(address string) (*Client, error) {
 	node, err := c.client.caller.Node(address)
 	if err != nil {

@@ -78,10 +78,11 @@ func TestDebugAndLogLevel(t *testing.T) {
 			})
 		}
 	}
+	addresses := nodes[0].url + "," + nodes[1].url + "," + nodes[2].url
 	konsul := func(want int, args ...string) string {
 		t.Helper()
 		code, stdout, stderr := command(t, nil,
-			append(args, "--http-addr", nodes[0].url, "--token-file", tokenFile, "--timeout=1m")...)
+			append(args, "--http-addr", addresses, "--token-file", tokenFile, "--timeout=1m")...)
 		require.Equal(t, want, code, stderr)
 		return stdout + stderr
 	}

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -25,8 +24,7 @@ func clusterCompact(f *kvFlags) *cobra.Command {
 			"overwrite or delete its key, and then drop only the history of its --prefix.\n" +
 			"That needs write on all keys with the prefix. The command says how many changes\n" +
 			"it has removed, and 'kv log' shows the drop.\n\n" +
-			"The command reaches each member at its advertised address or through\n" +
-			"--http-addr. If a member fails, it continues with the others and exits with 1.",
+			"If a member fails, the command continues with the others and exits with 1.\n" + memberHelp,
 		Example: "  konsul cluster compact\n  konsul cluster compact --drop-history\n" +
 			"  konsul cluster compact --drop-history --prefix shop/db/",
 		Args:              args(0, 1),
@@ -86,7 +84,7 @@ func (f *kvFlags) compactMembers(cmd *cobra.Command, c *client.Client, s client.
 	advice := "repeat the command with the id of such a member, and with its address in --http-addr if that differs"
 	for _, p := range s.Peers {
 		var result client.CompactResult
-		node, err := findMember(cmd.Context(), c, s.ClusterID, p)
+		node, err := f.findMember(cmd.Context(), c, s.ClusterID, p)
 		if err == nil {
 			stop := showWait(cmd, "compacting "+p.ID)
 			result, err = node.Admin().Compact(cmd.Context(), o)
@@ -129,43 +127,4 @@ func (f *kvFlags) compactMembers(cmd *cobra.Command, c *client.Client, s client.
 		return fmt.Errorf("%s; %s", strings.Join(failures, "; "), advice)
 	}
 	return nil
-}
-
-// findMember finds a member at its advertised address or at one of the client's. Outside
-// the cluster's network the advertised address may be unreachable, or belong to another node.
-func findMember(ctx context.Context, c *client.Client, clusterID string, p client.Peer) (*client.Client, error) {
-	node, err := memberAt(ctx, c, p.APIAddress, clusterID, p.ID)
-	if err == nil {
-		return node, nil
-	}
-	for _, node := range c.Cluster().Nodes(ctx) {
-		if found, _ := isMember(ctx, node, clusterID, p.ID); found {
-			return node, nil
-		}
-	}
-	return nil, err
-}
-
-// memberAt returns a client for address if the member with these ids responds there.
-func memberAt(ctx context.Context, c *client.Client, address, clusterID, id string) (*client.Client, error) {
-	if address == "" {
-		return nil, errors.New("it has not reported its API address yet: start it, and wait until it has joined")
-	}
-	node, err := c.Cluster().Node(address)
-	if err != nil {
-		return nil, err
-	}
-	found, err := isMember(ctx, node, clusterID, id)
-	if err == nil && !found {
-		err = errors.New("another node responds at " + address)
-	}
-	return node, err
-}
-
-// isMember reports whether node is the member with these ids.
-func isMember(ctx context.Context, node *client.Client, clusterID, id string) (bool, error) {
-	ctx, cancel := context.WithTimeout(ctx, client.DefaultTimeout)
-	defer cancel()
-	s, err := node.Cluster().Status(ctx)
-	return err == nil && s.ClusterID == clusterID && s.NodeID == id, err
 }

@@ -38,7 +38,7 @@ func debugCommand() *cobra.Command {
 			"archive, by default `konsul-debug-TIME.tar.gz`. The archive has addresses and\n" +
 			"paths, but no secrets, keys, values or logs. See docs/guides/slow-node.md.\n\n" +
 			"The command needs `cluster: write`, and works without a leader. If a node\n" +
-			"fails, `errors.txt` lists the missing files, and the exit status is still 0.",
+			"fails, `errors.txt` lists the missing files, and the exit status is still 0.\n" + memberHelp,
 		Example: "  konsul debug\n  konsul debug --seconds 30 --trace slow.tar.gz",
 		Args:    args(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -100,7 +100,7 @@ func (o *debugOptions) save(cmd *cobra.Command, c *client.Client, path string) e
 
 // collect adds the files of one node, and returns a line for each failure.
 func (o *debugOptions) collect(ctx context.Context, c *client.Client, n clusterNode, a *archive) (failures []string) {
-	node, err := findMember(ctx, c, n.clusterID, n.Peer)
+	node, err := o.findMember(ctx, c, n.clusterID, n.Peer)
 	if err != nil {
 		return []string{n.ID + ": " + Reason(err)}
 	}
@@ -201,7 +201,7 @@ func clusterLogLevel(f *kvFlags) *cobra.Command {
 		Short: "Show or set the log level of all nodes",
 		Long: "Show the log level of all nodes, or set it to trace, debug, info, warn or\n" +
 			"error. The level lasts until a restart or SIGHUP. The command needs `cluster:\n" +
-			"write`, and works without a leader.",
+			"write`, and works without a leader.\n\n" + memberHelp,
 		Example:   "  konsul cluster log-level\n  konsul cluster log-level debug --node node2",
 		Args:      args(0, 1),
 		ValidArgs: wire.LogLevels,
@@ -234,7 +234,7 @@ func (f *kvFlags) logLevels(cmd *cobra.Command, c *client.Client, nodes []cluste
 	var wg sync.WaitGroup
 	for i, n := range nodes {
 		wg.Go(func() {
-			switch node, err := findMember(cmd.Context(), c, n.clusterID, n.Peer); {
+			switch node, err := f.findMember(cmd.Context(), c, n.clusterID, n.Peer); {
 			case err != nil:
 				errs[i] = err
 			case level == "":
