@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"fmt"
 	"path/filepath"
 
 	"github.com/neogan74/konsul/internal/disk/statefile"
@@ -8,7 +9,8 @@ import (
 )
 
 // CheckFormat returns logformat.ErrTooOld for a data directory with a format before
-// logformat.First. It only reads. Other problems are reported when the files are opened.
+// logformat.First, or from before that format was final. It only reads. Other problems are reported
+// when the files are opened.
 func CheckFormat(dir string) error {
 	// Both files exist before the first log entry. Either one is enough, because a start accepts a
 	// directory that has lost cluster.json.
@@ -16,6 +18,18 @@ func CheckFormat(dir string) error {
 		if found, err := statefile.Read(path, logformat.First-1, new(struct{})); found && err == nil {
 			return logformat.TooOld("the data directory " + dir)
 		}
+	}
+	// Early versions of the first format kept term and vote here, so they seem to have lost VoteFile.
+	// Their backups are readable, unlike those of lower formats.
+	var log struct {
+		Stable map[string][]byte `json:"stable"`
+	}
+	_, err := statefile.Read(filepath.Join(LogDir(dir), LogStateFile), logformat.First, &log)
+	if err == nil && log.Stable != nil {
+		return fmt.Errorf("%w: the data directory %s is from a development version before format %d was final; "+
+			"keep it, run `konsul backup save FILE` with that version, "+
+			"then `konsul backup restore FILE --data-dir NEW-DIR` with this one",
+			logformat.ErrTooOld, dir, logformat.First)
 	}
 	return nil
 }
