@@ -40,8 +40,12 @@ existingSecret: ""
 # Encrypts the volumes and the backups with encryption.key. Set it before the first start or never.
 encryption: false
 
-# A Secret with tls.crt, tls.key and ca.crt. The API then speaks HTTPS only.
+# A Secret of your own with tls.crt, tls.key and ca.crt, for HTTPS.
+# Empty: the chart generates one. Set it if you use `helm template`, Argo CD or the like.
 httpsSecret: ""
+
+# Serves the API without TLS. Only for a network that encrypts the tokens itself, as a service mesh does.
+plainHTTP: false
 
 # Writes the audit log to the standard output of each pod: see "Audit log" in
 # docs/guides/kubernetes.md.
@@ -55,8 +59,7 @@ backup:
 # "dns" allows it: see "DNS" in docs/reference/security.md.
 dns: false
 
-# The Service for clients. Before you open it to other networks, set httpsSecret and
-# networkPolicy.clients.
+# The Service for clients. Before you open it to other networks, set networkPolicy.clients.
 service:
   type: ClusterIP
   annotations: {}

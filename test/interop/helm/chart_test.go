@@ -37,7 +37,8 @@ const (
 type release struct {
 	set              *apps.StatefulSet
 	client, headless *core.Service
-	secret           *core.Secret
+	secret, https    *core.Secret
+	ca               *core.ConfigMap
 	budget           *policy.PodDisruptionBudget
 	policy           *networking.NetworkPolicy
 	monitor          *serviceMonitor
@@ -119,7 +120,13 @@ func render(t *testing.T, values string, flags ...string) (r release) {
 				r.client = s
 			}
 		case "v1 Secret":
-			r.secret = decode[core.Secret](t, document)
+			if s := decode[core.Secret](t, document); s.Type == core.SecretTypeTLS {
+				r.https = s
+			} else {
+				r.secret = s
+			}
+		case "v1 ConfigMap":
+			r.ca = decode[core.ConfigMap](t, document)
 		case "policy/v1 PodDisruptionBudget":
 			r.budget = decode[policy.PodDisruptionBudget](t, document)
 		case "networking.k8s.io/v1 NetworkPolicy":
@@ -237,6 +244,10 @@ func TestTheDefaultsAreSafe(t *testing.T) {
 	assert.True(t, r.headless.Spec.PublishNotReadyAddresses)
 	assert.False(t, r.client.Spec.PublishNotReadyAddresses)
 	assert.Nil(t, r.monitor)
+	assert.Contains(t, c.Env, core.EnvVar{Name: "KONSUL_TLS_CERT_FILE", Value: "/https/tls.crt"})
+	assert.Equal(t, "https", render(t, "serviceMonitor: {enabled: true}").monitor.Spec.Endpoints[0].Scheme)
+	// With --reuse-values, an earlier release has no such value.
+	assert.Equal(t, r.set, render(t, "plainHTTP: null").set)
 
 	audit := core.EnvVar{Name: "KONSUL_AUDIT_FILE", Value: "-"}
 	assert.Contains(t, c.Env, audit)
@@ -330,12 +341,13 @@ func TestGeneratedKeyFilesAreWholeLines(t *testing.T) {
 
 func TestBadValuesAreRefused(t *testing.T) {
 	for values, want := range map[string]string{
-		"replicas: 2": "replicas",
+		"replicas: 2":                                          "replicas",
+		"{plainHTTP: true, httpsSecret: a}":                    "exclude each other",
 		"updateStrategy: {rollingUpdate: {maxUnavailable: 2}}": "maxUnavailable",
-		"replica: 3":                      "replica",
-		"storage: {class: ssd}":           "class",
-		"backup: {destination: /backups}": "destination",
-		"env: {KONSUL_BACKUP_KEEP: 3}":    "KONSUL_BACKUP_KEEP",
+		"replica: 3":                                           "replica",
+		"storage: {class: ssd}":                                "class",
+		"backup: {destination: /backups}":                      "destination",
+		"env: {KONSUL_BACKUP_KEEP: 3}":                         "KONSUL_BACKUP_KEEP",
 	} {
 		_, err := template("konsul", values)
 		assert.ErrorContains(t, err, want)
@@ -350,6 +362,8 @@ func TestRenderingWithAnExistingSecretIsRepeatable(t *testing.T) {
 	r := render(t, everything)
 	assert.Nil(t, r.secret)
 	assert.Equal(t, r, render(t, everything))
+	const plain = "{existingSecret: keys, plainHTTP: true}"
+	assert.Equal(t, render(t, plain), render(t, plain))
 }
 
 func TestAnUpgradeKeepsTheGeneratedSecret(t *testing.T) {
@@ -361,6 +375,18 @@ func TestAnUpgradeKeepsTheGeneratedSecret(t *testing.T) {
 
 	second := render(t, "", upgradeFlags(t, "v1.37.0", map[string]any{"secrets/konsul": first})...)
 	assert.Equal(t, first.Data, second.secret.Data)
+}
+
+func TestAnUpgradeKeepsTheGeneratedCertificate(t *testing.T) {
+	first := render(t, "")
+	assert.True(t, *first.https.Immutable)
+	assert.ElementsMatch(t, []string{"ca.crt", "tls.crt", "tls.key"}, slices.Collect(maps.Keys(first.https.Data)))
+	assert.Equal(t, map[string]string{"ca.crt": string(first.https.Data["ca.crt"])}, first.ca.Data)
+	assert.NotEqual(t, first.ca, render(t, "").ca)
+
+	second := render(t, "", upgradeFlags(t, "v1.37.0", map[string]any{"secrets/konsul-https": first.https})...)
+	assert.Equal(t, first.https, second.https)
+	assert.Equal(t, first.ca, second.ca)
 }
 
 func TestAnUpgradeThatWouldStopTheMajorityIsRefused(t *testing.T) {
@@ -432,8 +458,10 @@ func upgradeFlags(t *testing.T, kubernetes string, objects map[string]any) []str
 	for name, object := range objects {
 		responses["/api/v1/namespaces/"+namespace+"/"+name] = object
 	}
-	for version, kinds := range map[string][]string{"v1": {"Pod", "Secret", "Service"}, "apps/v1": {"StatefulSet"},
-		"policy/v1": {"PodDisruptionBudget"}, "networking.k8s.io/v1": {"NetworkPolicy"}} {
+	for version, kinds := range map[string][]string{
+		"v1": {"ConfigMap", "Pod", "Secret", "Service"}, "apps/v1": {"StatefulSet"},
+		"policy/v1": {"PodDisruptionBudget"}, "networking.k8s.io/v1": {"NetworkPolicy"},
+	} {
 		list := meta.APIResourceList{GroupVersion: version}
 		for _, kind := range kinds {
 			list.APIResources = append(list.APIResources, meta.APIResource{

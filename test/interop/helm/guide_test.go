@@ -56,7 +56,7 @@ func TestTheGuideScalesDownAndUp(t *testing.T) {
 	o := installed(t, "replicas: 5\nallowedHosts: [konsul.example]", "k8s.example")
 	for _, host := range []string{"konsul", "konsul.shop.svc", "konsul.shop.svc.k8s.example", "konsul.example"} {
 		require.NoError(t,
-			request(o.service(), "GET", "http://"+host+":8500/kv/color", string(o.secret.Data["admin.token"])))
+			request(o.service(), "GET", "https://"+host+":8500/kv/color", string(o.secret.Data["admin.token"])))
 	}
 	o.follow("Scale")
 	o.requireOneCluster(3)
@@ -64,6 +64,22 @@ func TestTheGuideScalesDownAndUp(t *testing.T) {
 	o.upgrade("replicas=5")
 	o.rollout("status")
 	o.requireOneCluster(5)
+}
+
+func TestTheGuideSwitchesToHTTPS(t *testing.T) {
+	o := installed(t, "plainHTTP: true", "cluster.local")
+	token := string(o.secret.Data["admin.token"])
+	client := o.service() // it gets the authority before the switch
+	require.NoError(t, request(client, "GET", "http://konsul:8500/kv/color", token))
+	o.follow("Plain HTTP")
+	o.requireOneCluster(3)
+	require.NoError(t, request(client, "GET", "https://konsul:8500/kv/color", token))
+}
+
+func TestACommandInAPodReachesAllMembersByOneName(t *testing.T) {
+	o := installed(t, "", "cluster.local")
+	levels := o.konsul(0, "cluster", "log-level", "--http-addr", "https://konsul-nodes.shop.svc.cluster.local:8500")
+	require.Equal(t, "konsul-0: info\nkonsul-1: info\nkonsul-2: info\n", levels)
 }
 
 func TestTheGuideRecoversFromALostMajority(t *testing.T) {

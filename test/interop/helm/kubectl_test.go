@@ -127,7 +127,9 @@ func (o *operator) lastNumber(arg string) int {
 }
 
 func (o *operator) upgrade(value string) {
-	objects := map[string]any{"secrets/konsul": o.secretObject("konsul")}
+	objects := map[string]any{
+		"secrets/konsul": o.secretObject("konsul"), "secrets/konsul-https": o.secretObject("konsul-https"),
+	}
 	for _, p := range o.pods {
 		objects["pods/"+p.name] = podObject(o.isReady(p))
 	}

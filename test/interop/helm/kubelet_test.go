@@ -85,8 +85,10 @@ func newCluster(t *testing.T, r release, domain string) *cluster {
 		secrets: map[string]map[string][]byte{},
 		pods:    map[int]*pod{},
 	}
-	if r.secret != nil {
-		c.secrets[r.secret.Name] = r.secret.Data
+	for _, s := range []*core.Secret{r.secret, r.https} {
+		if s != nil {
+			c.secrets[s.Name] = s.Data
+		}
 	}
 	return c
 }
@@ -237,7 +239,8 @@ func (c *cluster) volume(p *pod, name string) string {
 func (c *cluster) publish() {
 	hosts := "127.0.0.1 localhost\n"
 	for _, p := range c.pods {
-		hosts += fmt.Sprintf("%s %s.%s.%s.svc.%s\n", p.ip, p.name, c.headless.Name, namespace, c.domain)
+		service := fmt.Sprintf("%s.%s.svc.%s", c.headless.Name, namespace, c.domain)
+		hosts += fmt.Sprintf("%s %s.%s %[3]s\n", p.ip, p.name, service)
 	}
 	for _, p := range c.pods {
 		require.NoError(c.t, os.WriteFile(p.root+"/etc/next", []byte(hosts), 0o600))
@@ -259,7 +262,7 @@ func (c *cluster) probe(p *pod, probe *core.Probe) bool {
 	return response.StatusCode == http.StatusOK
 }
 
-func (c *cluster) isReady(p *pod) bool { return c.probe(p, c.container().ReadinessProbe) }
+func (c *cluster) isReady(p *pod) bool { return c.probe(p, p.spec.Containers[0].ReadinessProbe) }
 
 func (c *cluster) log(i int) string { return run(c.t, "cat", c.pods[i].root+".log") }
 
@@ -275,7 +278,8 @@ func (c *cluster) await(what string, holds func() bool) {
 
 // awaitReady waits for the three probes of a pod, and adds the pod to the client Service.
 func (c *cluster) awaitReady(i int) {
-	p, container := c.pods[i], c.container()
+	p := c.pods[i]
+	container := p.spec.Containers[0]
 	deadline := time.After(waitTimeout)
 	for _, probe := range []*core.Probe{container.StartupProbe, container.LivenessProbe, container.ReadinessProbe} {
 		for !c.probe(p, probe) {

@@ -29,6 +29,10 @@ func (c *cluster) service() *http.Transport {
 		c.mu.Unlock()
 		return new(net.Dialer).DialContext(ctx, network, net.JoinHostPort(ip, port))
 	}}
+	if c.ca != nil {
+		transport.TLSClientConfig = &tls.Config{RootCAs: x509.NewCertPool()}
+		transport.TLSClientConfig.RootCAs.AppendCertsFromPEM([]byte(c.ca.Data["ca.crt"]))
+	}
 	c.t.Cleanup(transport.CloseIdleConnections)
 	return transport
 }
@@ -57,7 +61,8 @@ func request(transport *http.Transport, method, url, token string) error {
 func TestARollingUpdateFailsAndLosesNoWrite(t *testing.T) {
 	c := newCluster(t, render(t, ""), "cluster.local")
 	c.install()
-	api, token := "http://"+c.client.Name+"."+namespace+":8500", string(c.secret.Data["admin.token"])
+	api, token := "https://"+c.client.Name+"."+namespace+":8500", string(c.secret.Data["admin.token"])
+	require.ErrorContains(t, request(c.service(), "GET", "http://konsul:8500/health/live", ""), "400")
 	require.ErrorContains(t, request(c.service(), "PUT", api+"/kv/a", ""), "401")
 	require.ErrorContains(t, request(c.service(), "GET", api+"/metrics", ""), "401")
 

@@ -24,6 +24,15 @@ in a label of at most 63. */}}
 {{ .Values.existingSecret | default (include "konsul.name" .) }}
 {{- end -}}
 
+{{/* The Secret with the certificate of the API; empty without HTTPS. */}}
+{{- define "konsul.httpsSecret" -}}
+{{- if not .Values.plainHTTP -}}
+{{ .Values.httpsSecret | default (printf "%s-https" (include "konsul.name" .)) }}
+{{- else if .Values.httpsSecret -}}
+{{- fail "plainHTTP and httpsSecret exclude each other: remove one of them" -}}
+{{- end -}}
+{{- end -}}
+
 {{- define "konsul.selector" -}}
 app.kubernetes.io/name: {{ include "konsul.app" . | quote }}
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
@@ -93,7 +102,7 @@ TMPDIR: /backups
 {{- if .Values.encryption }}
 KONSUL_ENCRYPTION_KEY_FILE: /secret/encryption.key
 {{- end }}
-{{- if .Values.httpsSecret }}
+{{- if not .Values.plainHTTP }}
 KONSUL_TLS_CERT_FILE: /https/tls.crt
 KONSUL_TLS_KEY_FILE: /https/tls.key
 KONSUL_HTTP_ADDR: https://$(POD_NAME).{{ $domain }}:8500

@@ -14,7 +14,7 @@ spec:
       konsul/job: konsul
   endpoints:
     - port: api
-      {{- with .Values.httpsSecret }}
+      {{- with include "konsul.httpsSecret" . }}
       scheme: https
       tlsConfig:
         serverName: {{ include "konsul.name" $ }}-0.{{ include "konsul.domain" $ }}

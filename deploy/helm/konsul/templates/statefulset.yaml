@@ -1,5 +1,5 @@
 {{- if .Release.IsUpgrade }}{{ include "konsul.checkUpgrade" . }}{{ end -}}
-{{- $scheme := ternary "HTTP" "HTTPS" (empty .Values.httpsSecret) -}}
+{{- $scheme := ternary "HTTP" "HTTPS" (empty (include "konsul.httpsSecret" .)) -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -107,7 +107,7 @@ spec:
             - {name: data, mountPath: /data}
             - {name: scratch, mountPath: /backups}
             - {name: secret, mountPath: /secret, readOnly: true}
-            {{- if .Values.httpsSecret }}
+            {{- if not .Values.plainHTTP }}
             - {name: https, mountPath: /https, readOnly: true}
             {{- end }}
             {{- with .Values.extraVolumeMounts }}
@@ -118,7 +118,7 @@ spec:
         - {name: scratch, emptyDir: {}}
         - name: secret
           secret: {secretName: {{ include "konsul.secret" . | quote }}, defaultMode: 288}
-        {{- with .Values.httpsSecret }}
+        {{- with include "konsul.httpsSecret" . }}
         - name: https
           secret: {secretName: {{ quote . }}, defaultMode: 288}
         {{- end }}
