@@ -1,9 +1,12 @@
 package client
 
 import (
+	"cmp"
 	"context"
+	"crypto/rand"
 	"io"
 	"net/http"
+	"strings"
 
 	"github.com/neogan74/konsul/client/apicall"
 	"github.com/neogan74/konsul/client/wire"
@@ -51,6 +54,9 @@ type BackupOptions struct {
 	Overwrite bool
 	// Meta, if not nil, receives the metadata of the response of Backups.Download.
 	Meta *Meta
+	// Result, if not nil, receives the node's description of the backup that Backups.Download has
+	// received completely. It is zero if a proxy has removed the header Accept.
+	Result *BackupResult
 }
 
 // RestoreOptions configure a restore.
@@ -103,8 +109,9 @@ func (b Backups) RestoreProgress(ctx context.Context) (RestoreProgress, error) {
 	return b.client.fetch[RestoreProgress](ctx, req)
 }
 
-// Download streams a backup from a node to w. After an error w may have a part of a backup, which
-// cannot be restored. The client's Timeout bounds each wait for the next bytes.
+// Download streams a backup from a node to w. It is encrypted if the node's data is. After an error
+// w may have a part of a backup, which cannot be restored. The client's Timeout bounds each wait
+// for the next bytes.
 func (b Backups) Download(ctx context.Context, w io.Writer, o BackupOptions) error {
 	req := &request{Method: http.MethodGet, Path: "/snapshot", Read: true, Meta: (*apicall.Meta)(o.Meta)}
 	if o.Since > 0 {
@@ -113,7 +120,10 @@ func (b Backups) Download(ctx context.Context, w io.Writer, o BackupOptions) err
 	if o.Stale {
 		req.set("consistency", "stale")
 	}
-	_, err := b.client.download(ctx, req, w)
+	req.Header = http.Header{"Accept": {wire.Multipart + ", application/octet-stream"}}
+	result := cmp.Or(o.Result, new(BackupResult))
+	*result = BackupResult{}
+	_, err := b.client.caller.Download(ctx, (*apicall.Request)(req), w, result)
 	return err
 }
 
@@ -122,11 +132,27 @@ func (b Backups) Download(ctx context.Context, w io.Writer, o BackupOptions) err
 // ErrOutcomeUnknown if the restore may have taken effect. The client's Timeout bounds each wait
 // while data is sent; only the context bounds the restore that follows.
 func (b Backups) RestoreFrom(ctx context.Context, r io.Reader, o RestoreOptions) (RestoreResult, error) {
+	return b.upload(ctx, r, "application/octet-stream", o)
+}
+
+// RestoreChain is RestoreFrom for a full backup and its increments, in order.
+func (b Backups) RestoreChain(ctx context.Context, files []io.Reader, o RestoreOptions) (RestoreResult, error) {
+	// A multipart.Writer would need a goroutine, which reads the files before a node accepts them.
+	boundary := rand.Text()
+	var body []io.Reader
+	for _, file := range files {
+		body = append(body, strings.NewReader("--"+boundary+"\r\n\r\n"), file, strings.NewReader("\r\n"))
+	}
+	body = append(body, strings.NewReader("--"+boundary+"--\r\n"))
+	return b.upload(ctx, io.MultiReader(body...), wire.MultipartType(boundary), o)
+}
+
+func (b Backups) upload(ctx context.Context, r io.Reader, contentType string, o RestoreOptions) (RestoreResult, error) {
 	var result RestoreResult
 	req := &request{
 		Method:            http.MethodPut,
 		Path:              "/snapshot",
-		ContentType:       "application/octet-stream",
+		ContentType:       contentType,
 		NoResponseTimeout: true,
 		NoBackoff:         true,
 	}

@@ -19,9 +19,6 @@ type Meta struct {
 	Node, Leader string
 	// Staleness is how old a stale response may be.
 	Staleness time.Duration
-	// EncryptedAtRest reports, for Backups.Download, whether the node encrypts its files. The
-	// backup in the response is never encrypted.
-	EncryptedAtRest bool
 	// Permissions is, for a list of keys, a text that changes with the token's permissions; "" if
 	// tokens are off.
 	Permissions string

@@ -34,7 +34,7 @@ func (c *Client) do(ctx context.Context, req *request) (*apicall.Response, error
 }
 
 func (c *Client) download(ctx context.Context, req *request, w io.Writer) (int64, error) {
-	return c.caller.Download(ctx, (*apicall.Request)(req), w)
+	return c.caller.Download(ctx, (*apicall.Request)(req), w, nil)
 }
 
 func (c *Client) upload(ctx context.Context, req *request, body io.Reader) (*apicall.Response, error) {

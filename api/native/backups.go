@@ -2,8 +2,12 @@ package native
 
 import (
 	"cmp"
+	"encoding/json"
 	"fmt"
+	"io"
+	"mime/multipart"
 	"net/http"
+	"net/textproto"
 	"strconv"
 
 	"github.com/neogan74/konsul/api"
@@ -66,17 +70,51 @@ func (h backupHandlers) download(r *api.Request) error {
 	if level != "" && level != "linearizable" && level != "stale" {
 		return apierror.BadRequest("parameter consistency must be linearizable or stale")
 	}
-	begin := func(info wire.BackupInfo, name string) {
-		r.Header().Set("X-Konsul-Since", strconv.FormatUint(info.Since, 10))
-		r.Header().Set("X-Konsul-Encrypted-At-Rest", strconv.FormatBool(h.backups.Encrypted()))
-		r.Header().Set("Content-Disposition", `attachment; filename="`+name+`"`)
-		r.Begin(http.StatusOK, api.Bytes)
+	o := backups.StreamOptions{Since: since, Stale: level == "stale"}
+	body := io.Writer(r)
+	contentType := api.Bytes
+	if r.AcceptsMultipart() {
+		parts := &describedBackup{parts: multipart.NewWriter(r)}
+		body = parts
+		contentType = api.ContentType{wire.MultipartType(parts.parts.Boundary())}
+		o.End = parts.end
 	}
-	return h.backups.Stream(r.Context(), r.Caller(), r, backups.StreamOptions{
-		Since: since,
-		Stale: level == "stale",
-		Begin: begin,
-	})
+	o.Begin = func(info wire.BackupInfo, name string) {
+		r.Header().Set("X-Konsul-Since", strconv.FormatUint(info.Since, 10))
+		r.Header().Set("Content-Disposition", `attachment; filename="`+name+`"`)
+		r.Begin(http.StatusOK, contentType)
+	}
+	return h.backups.Stream(r.Context(), r.Caller(), body, o)
+}
+
+// describedBackup writes a backup as the first part of a response, and its description as the
+// second. The description shows a client without the key that the backup is complete. The end of
+// the response does not, because a proxy that uses HTTP/1.0 takes a broken connection for that end.
+type describedBackup struct {
+	parts  *multipart.Writer
+	backup io.Writer // nil until the first write, because the response has not begun
+}
+
+// Write implements io.Writer.
+func (d *describedBackup) Write(b []byte) (n int, err error) {
+	if d.backup == nil {
+		d.backup, err = d.parts.CreatePart(textproto.MIMEHeader{"Content-Type": api.Bytes})
+		if err != nil {
+			return 0, err
+		}
+	}
+	return d.backup.Write(b)
+}
+
+func (d *describedBackup) end(result wire.BackupResult) error {
+	part, err := d.parts.CreatePart(textproto.MIMEHeader{"Content-Type": api.JSON})
+	if err != nil {
+		return err
+	}
+	if err := json.NewEncoder(part).Encode(result); err != nil {
+		return err
+	}
+	return d.parts.Close()
 }
 
 func (h backupHandlers) restore(r *api.Request) error {
@@ -104,7 +142,7 @@ func (h backupHandlers) upload(r *api.Request) error {
 	if err := cmp.Or(err, r.Query.Done(), r.CheckEncoding()); err != nil {
 		return err
 	}
-	res, err := h.backups.RestoreUpload(r.Context(), r.Caller(), r.LongBody, withACL)
+	res, err := h.backups.RestoreUpload(r.Context(), r.Caller(), r.LongFiles, withACL)
 	return respond(r, restored(nil, res), err)
 }
 

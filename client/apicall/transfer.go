@@ -1,18 +1,27 @@
 package apicall
 
 import (
+	"bufio"
+	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"mime/multipart"
 	"net/http"
 	"sync"
 	"time"
+
+	"github.com/neogan74/konsul/client/wire"
 )
 
 // Download copies a response of any length to w. An incomplete response is an error of the
-// connection.
-func (c *Caller) Download(ctx context.Context, req *Request, w io.Writer) (n int64, err error) {
+// connection. Of a wire.Multipart response, w gets the first part, and description the JSON in the
+// second.
+func (c *Caller) Download(
+	ctx context.Context, req *Request, w io.Writer, description *wire.BackupResult,
+) (n int64, err error) {
 	err = c.retry(ctx, req, func(address *endpoint) *Error {
 		if n > 0 {
 			panic("apicall: a stream that has begun is not sent again")
@@ -43,7 +52,11 @@ func (c *Caller) Download(ctx context.Context, req *Request, w io.Writer) (n int
 			*req.Meta = MetaOf(resp.Header)
 		}
 		out := &sink{w: w}
-		n, err = io.Copy(out, idle.reader(resp.Body))
+		if boundary := wire.BoundaryOf(resp.Header.Get("Content-Type")); boundary != "" && description != nil {
+			n, err = copyDescribed(out, multipart.NewReader(idle.reader(resp.Body), boundary), description)
+		} else {
+			n, err = io.Copy(out, idle.reader(resp.Body))
+		}
 		if err == nil {
 			return nil
 		}
@@ -66,6 +79,28 @@ func (c *Caller) Download(ctx context.Context, req *Request, w io.Writer) (n int
 		return idle.explain(failed)
 	})
 	return n, err
+}
+
+// copyDescribed copies the first part to w, and decodes the second.
+func copyDescribed(w io.Writer, parts *multipart.Reader, description *wire.BackupResult) (int64, error) {
+	part, err := parts.NextRawPart()
+	if err != nil {
+		return 0, err
+	}
+	buffered := bufio.NewWriterSize(w, 64<<10) // a part returns at most 4 KiB at a time
+	n, err := io.Copy(buffered, part)
+	if err := cmp.Or(err, buffered.Flush()); err != nil {
+		return n, err
+	}
+	part, err = parts.NextRawPart()
+	if err != nil {
+		return n, err
+	}
+	text, err := io.ReadAll(io.LimitReader(part, 1<<20))
+	if err != nil {
+		return n, err
+	}
+	return n, json.Unmarshal(text, description)
 }
 
 // sink records whether a failed copy was an error of the writer.

@@ -34,9 +34,9 @@ func TestBackupCommandsWithTokensAndEncryption(t *testing.T) {
 		return out + errs
 	}
 	konsul(0, "kv", "put", "a", "saved")
-	plain, sealed := dir+"/plain.snap", dir+"/sealed.snap"
-	require.Contains(t, konsul(0, "backup", "save", plain), "this backup is not encrypted")
-	require.NotContains(t, konsul(0, "backup", "save", sealed, config), "warning")
+	sealed := dir + "/sealed.snap"
+	konsul(0, "backup", "save", sealed, config)
+	plain := write("plain.snap", string(decrypted(t, sealed, dir+"/data.key")))
 	require.Regexp(t, `tokens +1\npolicies +0\nencrypted +no\n`, konsul(0, "backup", "inspect", plain, config))
 	require.Regexp(t, `encrypted +yes\n`, konsul(0, "backup", "inspect", sealed, config))
 	require.Regexp(t, `tokens \(1\) .* not restored.* --with-acl`, konsul(0, "backup", "restore", "--yes", plain))

@@ -3,7 +3,7 @@ package api_test
 import (
 	"context"
 	"io"
-	"strings"
+	"iter"
 	"testing"
 
 	"github.com/neogan74/konsul/api/apitest"
@@ -14,7 +14,7 @@ import (
 
 func TestOperationsOnBackupsCheckTheirOwnPermission(t *testing.T) {
 	t.Parallel()
-	body := func(context.Context) io.Reader { return strings.NewReader("") }
+	body := func(context.Context) iter.Seq2[io.Reader, error] { return func(func(io.Reader, error) bool) {} }
 	apitest.RefusedOnAnOpenRoute(t,
 		service.Config{ACL: true}, func(ctx context.Context, s *service.Service, c *service.Caller) map[string]error {
 			return map[string]error{

@@ -10,6 +10,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"math"
 	"os"
 	"os/exec"
@@ -78,10 +79,18 @@ func TestNoPlaintextReachesTheDevice(t *testing.T) {
 	s.step(document, "import", "-")
 	s.step(nil, "import", "--from-consul", "http://"+n.Addr, "--dry-run")
 
-	plain := s.step(nil, "backup", "save", "-")
+	sealed := s.step(nil, "backup", "save", "-")
+	require.Empty(t, s.search(sealed))
+	s.step(sealed, "backup", "restore", "-", "--yes") // the command has no key
+	keys, err := encryption.ReadKeyFile(key)
+	must(t, err)
+	decrypted, err := keys.Files().Reader(bytes.NewReader(sealed))
+	must(t, err)
+	plain, err := io.ReadAll(decrypted)
+	must(t, err)
 	require.Subset(t, s.search(plain), []string{"key", "small value", "large value"},
 		"compression hides data from the search")
-	s.step(plain, "backup", "restore", "-", "--yes") // the command has no key
+	s.step(plain, "backup", "restore", "-", "--yes")
 	s.step(nil, "backup", "save", "full.snap", "--on-node")
 	var full struct{ Index uint64 }
 	saved := s.step(nil, "backup", "save", "full.snap", "--json", withKey)

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -40,7 +41,8 @@ func backupRestore(f *kvFlags, keys *keyFile, offline LocalNode) *cobra.Command 
 			"The command asks for confirmation, so scripts need --yes. It verifies all\n" +
 			"files before it changes anything, and keeps temporary copies in TMPDIR. The\n" +
 			"cluster keeps its id, members, tokens and policies. --with-acl needs `acl:\n" +
-			"write`, and can invalidate your own token.\n\n" +
+			"write`, and can invalidate your own token. Encrypted FILEs need no --key-file\n" +
+			"if the cluster has their key.\n\n" +
 			"With --data-dir, the command prepares a new cluster of one, which has the\n" +
 			"backup's tokens and policies. The node's id, address and encryption key come\n" +
 			"from the environment and --config. If these have no key, --key-file encrypts\n" +
@@ -239,6 +241,9 @@ func send(
 	}
 	chain, files, err := openChain(cmd, keys, in)
 	defer closeAll(files)
+	if errors.Is(err, encryption.ErrNoKey) && in.store == nil {
+		return sendEncrypted(cmd, c, in, files, o)
+	}
 	if err != nil {
 		return client.RestoreResult{}, err
 	}
@@ -263,6 +268,60 @@ func send(
 		}
 	})
 	return c.Backups().RestoreFrom(ctx, pr, o)
+}
+
+// sendEncrypted uploads files for which the command has no key. The node decrypts and verifies
+// them.
+func sendEncrypted(
+	cmd *cobra.Command, c *client.Client, in *restoreInput, files []backup.LocalFile, o client.RestoreOptions,
+) (client.RestoreResult, error) {
+	total := int64(0)
+	for _, file := range files {
+		total += sizeOf(file)
+	}
+	meter := in.gauge(cmd, "sending", total)
+	defer meter.done()
+	var progress sync.WaitGroup
+	defer progress.Wait()
+	ctx, cancel := context.WithCancel(cmd.Context())
+	defer cancel()
+	parts := make([]io.Reader, len(files))
+	for i, file := range files {
+		if _, err := file.Seek(0, io.SeekStart); err != nil {
+			return client.RestoreResult{}, err
+		}
+		parts[i] = &metered{file, meter}
+	}
+	sent := make(endSignal)
+	parts[len(parts)-1] = io.MultiReader(parts[len(parts)-1], sent)
+	progress.Go(func() {
+		select {
+		case <-sent:
+			meter.done()
+			followRestore(ctx, cmd.ErrOrStderr(), c, 0)
+		case <-ctx.Done():
+		}
+	})
+	var result client.RestoreResult
+	var err error
+	if len(parts) == 1 { // every version of a node takes that
+		result, err = c.Backups().RestoreFrom(ctx, parts[0], o)
+	} else {
+		result, err = c.Backups().RestoreChain(ctx, parts, o)
+	}
+	if refusal, ok := errors.AsType[*client.Error](err); ok && refusal.Code == "backup_key" {
+		text := "backup restore: " + Reason(err) + "; give the key with --key-file"
+		err = &ExitError{Code: exitFailed, Err: &explained{text: text, cause: err}}
+	}
+	return result, err
+}
+
+// endSignal is an empty last reader of an io.MultiReader, which reads it once. It is closed then.
+type endSignal chan struct{}
+
+func (s endSignal) Read([]byte) (int, error) {
+	close(s)
+	return 0, io.EOF
 }
 
 // restoreOnNode restores files of the node's backup directory.
