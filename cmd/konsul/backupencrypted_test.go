@@ -54,13 +54,14 @@ func (n *testNode) konsul(status int, args ...string) string {
 func TestEveryDownloadOfAnEncryptedNodeIsEncrypted(t *testing.T) {
 	t.Parallel()
 	n, key := encryptedNode(t)
+	n.put("app/size", "1")
 	c, err := client.New(client.Config{Addresses: []string{n.url}})
 	require.NoError(t, err)
 	defer c.CloseIdleConnections()
 	var viaClient strings.Builder
 	require.NoError(t, c.Backups().Download(t.Context(), &viaClient, client.BackupOptions{}))
 	saved := filepath.Join(t.TempDir(), "a.snap")
-	assert.Regexp(t, `^saved: .*a.snap, index \d+, 1 key, \d+ bytes\n$`, n.konsul(0, "backup", "save", saved))
+	assert.Regexp(t, `^saved: .*a.snap, index \d+, 2 keys, \d+ bytes\n$`, n.konsul(0, "backup", "save", saved))
 
 	for way, file := range map[string]string{
 		"file":    saved,
@@ -74,9 +75,9 @@ func TestEveryDownloadOfAnEncryptedNodeIsEncrypted(t *testing.T) {
 		n.konsul(0, "backup", "inspect", file, "--key-file", key)
 	}
 
-	n.put("color", "red")
-	n.konsul(0, "kv", "apply", "--prefix", "", "--backup", saved, "--key-file", key, "--yes")
-	require.Equal(t, "blue", n.get("color"))
+	n.put("app/size", "2")
+	n.konsul(0, "kv", "apply", "--prefix", "app/", "--backup", saved, "--key-file", key, "--yes")
+	require.Equal(t, "1", n.get("app/size"))
 }
 
 func TestAClusterRestoresItsEncryptedBackupsForACommandWithoutTheKey(t *testing.T) {

@@ -69,12 +69,14 @@ func TestTheDataKeyOfASingleNodeIsReplaced(t *testing.T) {
 	load.Stop()
 
 	backup, away := filepath.Join(n.Dir, "move.snap"), filepath.Join(n.Dir, "away")
-	mustRun(t, n, "backup", "save", backup, "--http-addr", n.HTTP)
+	both := filepath.Join(t.TempDir(), "both.key")
+	require.NoError(t, os.WriteFile(both, append(read(t, newKey), read(t, oldKey)...), 0o600))
+	mustRun(t, n, "backup", "save", backup, "--key-file", both, "--http-addr", n.HTTP)
 	n.Stop()
 	require.NoError(t, os.Rename(n.DataDir, away))
 	n.SetEnv(keyFileVariable, newKey)
 	out, err := offlineWith(n, []string{keyFileVariable + "=" + newKey, "KONSUL_RAFT_BIND_ADDR=" + n.Raft},
-		"backup", "restore", backup, "--key-file", oldKey, "--data-dir", n.DataDir)
+		"backup", "restore", backup, "--data-dir", n.DataDir)
 	require.NoError(t, err, out)
 	n.Start()
 	n.WaitReady(testkit.Timeout)
