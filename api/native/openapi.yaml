@@ -1073,7 +1073,7 @@ paths:
         - $ref: "#/components/parameters/Consistency"
       responses:
         "200":
-          description: The backup. It is not encrypted.
+          description: The backup. It is encrypted if the node's data is.
           headers:
             X-Request-Id: {$ref: "#/components/headers/RequestId"}
             X-Konsul-Index: {$ref: "#/components/headers/ResponseIndex"}
@@ -1084,12 +1084,10 @@ paths:
               description: The index after which an increment starts; 0 for a full backup.
               required: true
               schema: {$ref: "#/components/schemas/Index"}
-            X-Konsul-Encrypted-At-Rest:
-              description: Whether the node encrypts its own files.
-              required: true
-              schema: {type: boolean}
             Content-Disposition: {description: The default name of the file., required: true, schema: {type: string}}
-          content: {application/octet-stream: {schema: {$ref: "#/components/schemas/Bytes"}}}
+          content:
+            application/octet-stream: {schema: {$ref: "#/components/schemas/Bytes"}}
+            multipart/mixed: {schema: {description: "The backup, and then its description in JSON."}}
         "410": {$ref: "#/components/responses/Gone"}
         default: {$ref: "#/components/responses/Failure"}
     put:
@@ -1104,7 +1102,9 @@ paths:
           schema: {type: boolean}
       requestBody:
         required: true
-        content: {application/octet-stream: {schema: {$ref: "#/components/schemas/Bytes"}}}
+        content:
+          application/octet-stream: {schema: {$ref: "#/components/schemas/Bytes"}}
+          multipart/mixed: {schema: {description: "A full backup, and then its increments."}}
       responses:
         "200": {$ref: "#/components/responses/Restored"}
         "409": {$ref: "#/components/responses/Conflict"}
