@@ -19,8 +19,8 @@ func CheckFormat(dir string) error {
 			return logformat.TooOld("the data directory " + dir)
 		}
 	}
-	// Early versions of the first format kept term and vote here, so they seem to have lost VoteFile.
-	// Their backups are readable, unlike those of lower formats.
+	// Early versions of the first format kept term and vote here, so they seem to have lost
+	// VoteFile. Their backups are readable, unlike those of lower formats.
 	var log struct {
 		Stable map[string][]byte `json:"stable"`
 	}
