@@ -3219,6 +3219,7 @@ components:
         enabled: {type: boolean, description: Whether the node requires tokens.}
         token: {type: string, description: The id of the request's token.}
         name: {type: string, description: The name of that token.}
+        expires_in: {$ref: "#/components/schemas/Duration"}
         rules: {type: array, items: {$ref: "#/components/schemas/Rules"}}
     HostRenewal:
       type: object

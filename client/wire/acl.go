@@ -155,6 +155,8 @@ type Access struct {
 	Token string `json:"token,omitzero"`
 	// Name is the name of that token.
 	Name string `json:"name,omitzero"`
+	// ExpiresIn is the remaining lifetime of that token; nil = unlimited.
+	ExpiresIn *Duration `json:"expires_in,omitzero"`
 	// Rules are those of all policies that apply to the request.
 	Rules []Rules `json:"rules"`
 }

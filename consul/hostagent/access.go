@@ -43,6 +43,12 @@ type identity struct {
 	at time.Time
 	// enforced is false if the server required no tokens.
 	enforced bool
+	// life is how long the token was still valid at that time; nil = unlimited.
+	life *wire.Duration
+}
+
+func (id identity) expired() bool {
+	return id.life != nil && time.Since(id.at) >= time.Duration(*id.life)
 }
 
 // tenant returns for whom a lookup counts. All unknown secrets are one tenant.
@@ -71,8 +77,8 @@ func (a *Agent) KnownName(secret string) string {
 }
 
 // Identify returns the permissions for a secret, which may be empty. It asks a server unless it has
-// done so within maxAge. While no server responds, a known token keeps its rules. An agent that has
-// no token and has never needed one then allows everything.
+// done so within maxAge. While no server responds, a known token keeps its rules until it expires.
+// An agent that has no token and has never needed one then allows everything.
 func (a *Agent) Identify(ctx context.Context, own string, maxAge time.Duration) (*acl.Identity, error) {
 	tokens := a.tokens.Load()
 	secret := cmp.Or(own, tokens.Default)
@@ -81,7 +87,7 @@ func (a *Agent) Identify(ctx context.Context, own string, maxAge time.Duration) 
 	if !have.enforced && maxAge > 0 { // no token can end, so frequent lookups are useless
 		maxAge = identityAge
 	}
-	if known && time.Since(have.at) < maxAge {
+	if known && time.Since(have.at) < maxAge && !have.expired() {
 		return have.Identity, nil
 	}
 	// If the syncer reaches no server, this request would only wait for its timeout.
@@ -98,7 +104,7 @@ func (a *Agent) Identify(ctx context.Context, own string, maxAge time.Duration) 
 	switch {
 	case own == "" && a.tokens.outdated(tokens, err):
 		return a.Identify(ctx, own, maxAge)
-	case denied(err):
+	case denied(err), have.expired():
 		return nil, apierror.ErrUnknownToken
 	case known && have.outlasts(err, maxAge):
 		return have.Identity, nil
@@ -208,7 +214,7 @@ func (a *Agent) askServers(ctx context.Context, secret string, key [sha256.Size]
 		}
 		delete(ids.known, other)
 	}
-	ids.known[key] = identity{who, time.Now(), access.Enabled}
+	ids.known[key] = identity{who, time.Now(), access.Enabled, access.ExpiresIn}
 	return who, nil
 }
 

@@ -131,6 +131,22 @@ func TestTheDefaultToken(t *testing.T) {
 	})
 }
 
+func TestATokenExpiresWhileTheServersAreDown(t *testing.T) {
+	run(t, options{acl: true}, func(t *testing.T, f *fleet) {
+		h := f.startHost("a")
+		expiring, _ := f.token(webRules, time.Minute)
+		h.register("web", as(expiring)...)
+		f.stopServers(f.cluster.Nodes...)
+		time.Sleep(40 * time.Second)
+		h.put("check/fail/service:web", "", as(expiring)...)
+		time.Sleep(20 * time.Second)
+		h.Put("/v1/agent/check/pass/service:web", "", as(expiring)...).Want(403)
+		f.startServers()
+		time.Sleep(6 * time.Second)
+		h.Put("/v1/agent/check/pass/service:web", "", as(expiring)...).Want(403)
+	})
+}
+
 func TestTokensWhileTheServersAreDown(t *testing.T) {
 	run(t, options{acl: true}, func(t *testing.T, f *fleet) {
 		h, open := f.startHost("a"), f.newHost("open")

@@ -85,8 +85,8 @@ func (t *Tokens) Access(ctx context.Context, c *request.Caller) (wire.Access, er
 	}
 	out := wire.Access{Enabled: true, Token: c.Identity().ID(), Name: c.Name(), Rules: []wire.Rules{}}
 	policies := []string{acl.Anonymous}
-	if c.Identity().Token != nil {
-		policies = c.Identity().Token.Policies
+	if token := c.Identity().Token; token != nil {
+		policies, out.ExpiresIn = token.Policies, t.describe(token).ExpiresIn
 	}
 	for _, name := range policies {
 		if p := request.Tokens(c).Policy(name); p != nil {
