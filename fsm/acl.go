@@ -44,6 +44,8 @@ func applyACL(tx *entryTx, m *command.Acl) (*command.Result, error) {
 		return login(tx, all, m)
 	case command.Acl_SIGN_OUT:
 		return signOut(tx, m)
+	case command.Acl_LIMIT_TOKENS:
+		return limitTokens(tx, m.Limits)
 	case command.Acl_BOOTSTRAP:
 		return bootstrapACL(tx, all, m)
 	case command.Acl_RESET:
@@ -198,12 +200,9 @@ func createToken(tx *entryTx, all *record.Acl, m *command.Acl) (*command.Result,
 		JwtHash: m.JwtHash, ClaimsHash: m.ClaimsHash,
 	}
 	if m.Ttl > 0 {
-		var err error
-		t.Deadline, err = tx.deadline(m.Ttl)
-		if err != nil {
+		if err := limitToken(tx, keys.ACLTokenKey(m.Id), t, m.Ttl); err != nil {
 			return nil, err
 		}
-		tx.SetDue(t.Deadline, keys.ACLTokenKey(m.Id))
 	}
 	return addToken(tx, all, m, t)
 }

@@ -9,6 +9,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hashicorp/raft"
+
+	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
@@ -30,9 +33,13 @@ type aclState struct {
 	settled *sync.Cond
 	// epoch is the last argument of limitDeadlines. Only the applying goroutine uses it.
 	epoch time.Time
+	// started is when this node began to apply entries.
+	started time.Time
 }
 
-func (a *aclState) init(db *mvcc.DB) { a.db, a.settled = db, sync.NewCond(a.mu.RLocker()) }
+func (a *aclState) init(db *mvcc.DB) {
+	a.db, a.settled, a.started = db, sync.NewCond(a.mu.RLocker()), time.Now()
+}
 
 // ACL returns all policies and tokens as of the newest published index, and a channel that is
 // closed when they change. It is cheap, but waits while a published change is being loaded, which
@@ -100,8 +107,8 @@ func (a *aclState) keep() {
 }
 
 // load reads all policies and tokens from the engine, at the start and after the state was
-// replaced.
-func (a *aclState) load() error {
+// replaced. savedAt is when that state was saved, as in snapshot.Header.CreatedAt; 0 = unknown.
+func (a *aclState) load(savedAt int64) error {
 	view, err := a.db.View()
 	if err != nil {
 		return fmt.Errorf("reading policies and tokens: %w", err)
@@ -119,6 +126,8 @@ func (a *aclState) load() error {
 	if err != nil {
 		return fmt.Errorf("reading cluster time: %w", err)
 	}
+	saved := command.Stamp{Cluster: now, Wall: savedAt / int64(time.Microsecond)}
+	a.adopt(next.Tokens, func(t *acl.Token) { limitByWall(t, saved) })
 	a.limitDeadlines(next.Tokens, epochOf(now, time.Now()))
 	a.set(next.build())
 	return nil
@@ -126,7 +135,7 @@ func (a *aclState) load() error {
 
 // update reads the policies and tokens that a batch has changed. Only the applying goroutine calls
 // it.
-func (a *aclState) update(changes []history.Change, epoch time.Time) error {
+func (a *aclState) update(logs []*raft.Log, changes []history.Change, epoch time.Time) error {
 	if a.behind == 0 {
 		return nil
 	}
@@ -154,6 +163,7 @@ func (a *aclState) update(changes []history.Change, epoch time.Time) error {
 			return fmt.Errorf("reading policies and tokens: %w", err)
 		}
 	}
+	a.adopt(next.Tokens, func(t *acl.Token) { a.limitIfOld(t, logs) })
 	a.limitDeadlines(next.Tokens, epoch)
 	a.set(next.build())
 	return nil
@@ -172,26 +182,30 @@ func (a *aclState) catchUp(applied uint64, epoch time.Time) {
 func (a *aclState) limitDeadlines(tokens map[string]*acl.Token, epoch time.Time) {
 	a.epoch = epoch
 	for _, t := range tokens {
-		if t.Expires == 0 {
-			continue
+		if t.Expires != 0 {
+			t.LocalDeadline.Limit(epoch.Add(time.Duration(t.Expires)))
 		}
-		if t.LocalDeadline == nil { // t is not published yet
-			t.LocalDeadline = a.deadlineOf(t)
-		}
-		t.LocalDeadline.Limit(epoch.Add(time.Duration(t.Expires)))
 	}
 }
 
-// deadlineOf returns the local deadline for a decoded token. A token that this node has already
-// keeps its deadline, so that an update or a snapshot does not extend its life.
-func (a *aclState) deadlineOf(t *acl.Token) *acl.Deadline {
+// adopt gives the decoded tokens that expire a local deadline, and calls first for those that this
+// node does not have yet. The others keep theirs, so that an update, a snapshot or a restore does
+// not extend their life.
+func (a *aclState) adopt(tokens map[string]*acl.Token, first func(*acl.Token)) {
+	var known map[string]*acl.Token
 	if a.state != nil {
-		old := a.state.Tokens[t.ID]
-		if old != nil && old.CreateIndex == t.CreateIndex && old.Expires == t.Expires {
-			return old.LocalDeadline
+		known = a.state.Tokens
+	}
+	for id, t := range tokens {
+		switch old := known[id]; {
+		case t.Expires == 0 || t.LocalDeadline != nil:
+		case old != nil && old.CreateIndex == t.CreateIndex && old.Expires != 0:
+			t.LocalDeadline = old.LocalDeadline
+		default:
+			t.LocalDeadline = new(acl.Deadline)
+			first(t)
 		}
 	}
-	return new(acl.Deadline)
 }
 
 func isACLChange(c history.Change) bool { return bytes.HasPrefix(c.Key, keys.ACLKey()) }
@@ -255,7 +269,7 @@ func (r *aclRecords) set(stored, value []byte) error {
 			ID: name, Name: t.Name, Description: t.Description, Policies: t.Policies, Expires: t.Deadline,
 			JWTHash: t.JwtHash, ClaimsHash: t.ClaimsHash, CreateIndex: t.CreateIndex, ModifyIndex: t.ModifyIndex,
 			LastChange: acl.LastChange{Time: record.WallTime(t.Time), Author: t.Author},
-			SignedOut:  t.SignedOut,
+			SignedOut:  t.SignedOut, WallDeadline: record.WallTime(t.WallDeadline),
 		}
 		if copy(token.Hash[:], t.Sha256) != sha256.Size {
 			return fmt.Errorf("record %q: a hash of %d bytes", stored, len(t.Sha256))

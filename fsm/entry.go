@@ -50,6 +50,7 @@ type entryTx struct {
 type work struct {
 	records int // records that this entry has ended
 	bytes   int // bytes of stored records that were read for their value or rewritten
+	delayed int // bytes of the lock delays for deleted prefixes; see maxDeletedLockBytes
 	// unfinished is set if the entry has reached its bound, and later entries must
 	// continue.
 	unfinished bool

@@ -1,7 +1,11 @@
 package fsm
 
 import (
+	"bytes"
+	"cmp"
 	"fmt"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/keys"
@@ -39,7 +43,7 @@ func kvAcquire(tx *entryTx, op *command.Op, out *command.OpResult) (*command.Res
 		return nil, err
 	}
 	if kv.GetSession() == op.Session && kv.LockIndex <= reset.Index {
-		if refusal, err := checkDelay(tx, op.Key, &reset); refusal != nil || err != nil {
+		if refusal, err := checkDelay(tx, op.Key, "", &reset); refusal != nil || err != nil {
 			return refusal, err
 		}
 		kv.LockIndex = tx.Index()
@@ -55,6 +59,9 @@ func kvAcquire(tx *entryTx, op *command.Op, out *command.OpResult) (*command.Res
 	if kv.Session != op.Session {
 		if refusal, err := checkAcquire(tx, op.Key, kv, ses, &reset); refusal != nil || err != nil {
 			return refusal, err
+		}
+		if err := endOwnDelay(tx, op.Key, op.Session); err != nil {
+			return nil, err
 		}
 		if err := hold(tx, ses, op.Key); err != nil {
 			return nil, err
@@ -73,7 +80,7 @@ func checkAcquire(
 	if kv.Session != "" {
 		return &command.Result{Code: command.Result_LOCK_HELD, Session: kv.Session}, nil
 	}
-	if refusal, err := checkDelay(tx, key, reset); refusal != nil || err != nil {
+	if refusal, err := checkDelay(tx, key, ses.Id, reset); refusal != nil || err != nil {
 		return refusal, err
 	}
 	if ses.Held >= command.MaxSessionKeys {
@@ -87,15 +94,30 @@ func checkAcquire(
 	return nil, nil
 }
 
-// checkDelay returns a refusal while a key is under a lock delay.
-func checkDelay(tx *entryTx, key []byte, reset *record.Reset) (*command.Result, error) {
-	delay, _, err := tx.Lease(keys.DelayKey(key))
-	if err != nil {
-		return nil, fmt.Errorf("reading lock delay: %w", err)
+// delayedUntil returns the end of the lock delays that keep a session from a key; 0 if there are
+// none. Without a session, all delays count.
+func delayedUntil(state keys.Getter, key []byte, session string, reset *record.Reset) (int64, error) {
+	var ofKey, ofPrefix record.Lease
+	_, errOfKey := keys.Read(state, keys.DelayKey(key), &ofKey)
+	_, errOfPrefix := keys.Read(state, keys.DelayKey(nil), &ofPrefix)
+	if err := cmp.Or(errOfKey, errOfPrefix); err != nil {
+		return 0, fmt.Errorf("reading lock delay: %w", err)
 	}
-	until := max(delay.Deadline, reset.LocksDelayedUntil)
-	if until == 0 {
-		return nil, nil
+	until := reset.LocksDelayedUntil
+	if session == "" || session != ofKey.Session {
+		until = max(until, ofKey.Deadline)
+	}
+	if bytes.HasPrefix(key, ofPrefix.Prefix) {
+		until = max(until, ofPrefix.Deadline)
+	}
+	return until, nil
+}
+
+// checkDelay returns a refusal until the result of delayedUntil has passed.
+func checkDelay(tx *entryTx, key []byte, session string, reset *record.Reset) (*command.Result, error) {
+	until, err := delayedUntil(tx, key, session, reset)
+	if err != nil || until == 0 {
+		return nil, err
 	}
 	now, err := tx.now()
 	if err != nil || until <= now {
@@ -104,19 +126,41 @@ func checkDelay(tx *entryTx, key []byte, reset *record.Reset) (*command.Result, 
 	return &command.Result{Code: command.Result_LOCK_DELAY, Wait: until - now}, nil
 }
 
-// startDelay starts a lock delay of d nanoseconds, in a separate record that outlives the key. It
-// keeps a longer delay, which a restore has set for another holder.
-func startDelay(tx *entryTx, key []byte, d int64) error {
+// startDelay starts a lock delay of d nanoseconds, in a separate record that outlives the key. The
+// session exempt, if any, need not wait, unless the key has a delay for another holder already.
+func startDelay(tx *entryTx, key []byte, d int64, exempt string) error {
 	marker := keys.DelayKey(key)
-	running, _, err := tx.Lease(marker)
+	running, found, err := tx.Lease(marker)
 	if err != nil {
 		return fmt.Errorf("reading lock delay: %w", err)
 	}
+	if found && running.Session != exempt {
+		exempt = ""
+	}
+	return extendDelay(tx, marker, d, func(l *record.Lease) { l.Session = exempt })
+}
+
+// extendDelay makes the marker of a delay last at least d nanoseconds, and sets its other fields.
+func extendDelay(tx *entryTx, marker []byte, d int64, set func(*record.Lease)) error {
 	deadline, err := tx.deadline(d)
 	if err != nil {
 		return err
 	}
-	return tx.SetLease(marker, max(deadline, running.Deadline))
+	running, found, err := tx.Lease(marker)
+	if err != nil {
+		return fmt.Errorf("reading lock delay: %w", err)
+	}
+	next := proto.CloneOf(running)
+	if !found {
+		next.Indexed = deadline
+		tx.SetDue(deadline, marker)
+	}
+	next.Deadline = max(deadline, running.Deadline)
+	set(next)
+	if proto.Equal(next, running) {
+		return nil
+	}
+	return setRecord(tx, marker, next)
 }
 
 // applyLockDelayEnd ends the lock delay of a key, or those of a prefix. If they exceed the bound of
@@ -141,11 +185,19 @@ func applyLockDelayEnd(tx *entryTx, m *command.LockDelayEnd) (*command.Result, e
 	return res, nil
 }
 
-// selectDelays returns the markers that m selects, at most one more than an entry may end.
+// selectDelays returns the markers that m selects, or else more than an entry may end.
 func selectDelays(tx *entryTx, m *command.LockDelayEnd) ([][]byte, error) {
 	marker := keys.DelayKey(m.Key)
 	if m.Prefix {
-		return keysUnder(tx, marker, command.MaxExpiriesPerTick+1)
+		markers, err := keysUnder(tx, marker, command.MaxExpiriesPerTick+1)
+		if err != nil || len(m.Key) == 0 {
+			return markers, err
+		}
+		ofPrefix, _, err := tx.Lease(keys.DelayKey(nil))
+		if err == nil && bytes.HasPrefix(ofPrefix.Prefix, m.Key) {
+			markers = append(markers, keys.DelayKey(nil))
+		}
+		return markers, err
 	}
 	_, found, err := tx.Lease(marker)
 	if err != nil || !found {
@@ -217,7 +269,7 @@ func validToken(tx *entryTx, key []byte, kv *record.KV) (uint64, error) {
 	}
 	isRestored := kv.LockIndex <= reset.Index
 	if isRestored { // the restore may have taken the lock from a later holder, which still works
-		if refusal, err := checkDelay(tx, key, &reset); refusal != nil || err != nil {
+		if refusal, err := checkDelay(tx, key, "", &reset); refusal != nil || err != nil {
 			return 0, err
 		}
 	}

@@ -54,9 +54,8 @@ func ReadLock(v *mvcc.View, key []byte, session string, now int64) (s LockState,
 	if s.KV.GetSession() != "" && s.KV.LockIndex > reset.Index {
 		return s, nil
 	}
-	var delay record.Lease
-	_, err = keys.Read(v, keys.LeaseKey(keys.DelayKey(key)), &delay)
-	s.delay = time.Duration(max(delay.Deadline, reset.LocksDelayedUntil, now) - now)
+	until, err := delayedUntil(v, key, session, reset)
+	s.delay = time.Duration(max(until, now) - now)
 	return s, err
 }
 

@@ -53,7 +53,7 @@ func (f *FSM) replace(rc io.ReadCloser) (snapshot.Header, error) {
 	}
 	f.hub.Suspend()
 	header, _ := snapshot.PeekHeader(in) // Replace returns the error
-	err := f.replaceEngine(header.Index, func() (err error) {
+	err := f.replaceEngine(header, func() (err error) {
 		header, err = f.db.Replace(f.ctx, in)
 		return err
 	})
@@ -76,14 +76,14 @@ func (f *FSM) replace(rc io.ReadCloser) (snapshot.Header, error) {
 	return header, nil
 }
 
-// replaceEngine calls replace, which replaces the engine's state by that at index. The registry and
+// replaceEngine calls replace, which replaces the engine's state by that of h. The registry and
 // the tokens in memory follow the engine, whether replace succeeds or not.
-func (f *FSM) replaceEngine(index uint64, replace func() error) error {
-	f.acl.expect(index)
+func (f *FSM) replaceEngine(h snapshot.Header, replace func() error) error {
+	f.acl.expect(h.Index)
 	err := f.registry.Replace(replace)
 	f.changed = f.db.Published()
 	f.stateBytes.Store(f.db.Store().DataBytes())
-	return errors.Join(err, f.acl.load())
+	return errors.Join(err, f.acl.load(h.CreatedAt))
 }
 
 // snapshotIndex looks for Indexed behind the wrappers that Raft puts around the

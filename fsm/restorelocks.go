@@ -133,7 +133,7 @@ func (d *lockDelays) compare(r snapshot.Record) (err error) {
 }
 
 // sameLock reports whether a key of the backup has the present lock. The key must not expire sooner
-// than it does now, because the expiry of a key ends its lock without a delay.
+// than it does now, because in format 6 the expiry of a key ends its lock without a delay.
 func (d *lockDelays) sameLock(r snapshot.Record) (bool, error) {
 	value, found, err := d.view.Get(r.Key)
 	if err != nil || !found {

@@ -178,7 +178,7 @@ func endHold(tx *entryTx, ses *record.Session, key []byte) error {
 	if err != nil || ses.LockDelay == 0 {
 		return err
 	}
-	return startDelay(tx, key, ses.LockDelay)
+	return startDelay(tx, key, ses.LockDelay, "")
 }
 
 // resultOf returns a Result without details.

@@ -157,5 +157,11 @@ func endDueKey(tx *entryTx, due mvcc.Due) (cost int, ended bool, err error) {
 		return 1, false, nil
 	}
 	tx.work.add(0, keyWork*len(due.Subject))
+	if kv.Session != "" {
+		key, _ := keys.UserKey(due.Subject)
+		if err := delayExpiredLock(tx, key, kv.Session); err != nil {
+			return 0, false, err
+		}
+	}
 	return 1, true, kvRemove(tx, due.Subject, kv)
 }

@@ -11,7 +11,7 @@ import (
 
 // applyTxn applies every change of keys, from a single put to a transaction. The
 // compares read the state before the entry, then the operations of one branch run in
-// order. If an operation is refused, for example by its cas, the entry has no effect.
+// order. If an operation is refused, for example by its cas, no key changes.
 func applyTxn(tx *entryTx, txn *command.Txn) (*command.Result, error) {
 	holds, failed, err := compareAll(tx, txn.Compare)
 	if err != nil {
@@ -22,9 +22,12 @@ func applyTxn(tx *entryTx, txn *command.Txn) (*command.Result, error) {
 	}
 	tx.message = cmp.Or(tx.message, txn.Message)
 	tx.undoes = cmp.Or(tx.undoes, txn.Undoes)
-	ops := txn.Then
+	guards, ops := txn.Compare, txn.Then
 	if !holds {
-		ops = txn.Else
+		guards, ops = nil, txn.Else
+	}
+	if err := delayDeletedLocks(tx, guards, ops); err != nil {
+		return nil, fmt.Errorf("starting lock delays: %w", err)
 	}
 	res := newResult(len(ops))
 	res.Index = tx.Index()
@@ -38,7 +41,11 @@ func applyTxn(tx *entryTx, txn *command.Txn) (*command.Result, error) {
 			return nil, fmt.Errorf("operation %d: %w", i, err)
 		}
 		if refusal != nil {
-			return refuse(tx, refusal, i, op.Key, holds)
+			refusal, err = refuse(tx, refusal, i, op.Key, holds)
+			if err == nil && refusal.Code == command.Result_NOT_HOLDER && len(ops) == 1 {
+				err = endOwnDelay(tx, op.Key, op.Session) // the former holder has stopped
+			}
+			return refusal, err
 		}
 		returned += len(out.Value) + len(out.Session) + len(out.Author)
 		if returned > command.MaxResultBytes {

@@ -3,6 +3,7 @@ package raftstore
 import (
 	"context"
 	"crypto/sha256"
+	"slices"
 	"time"
 
 	"github.com/neogan74/konsul/fsm/command"
@@ -15,10 +16,12 @@ const (
 	aclRetryMax = 10 * time.Second
 )
 
-// prepareACL proposes a reset that offline.ResetACL has requested, and then the first token of the
-// configuration. It returns when both are done, or when the store stops.
+// prepareACL limits the lives of old tokens. It then proposes a reset that offline.ResetACL has
+// requested, and the first token of the configuration. It returns when all that is done, or when
+// the store stops.
 func (s *Store) prepareACL() {
 	defer close(s.aclPrepared)
+	s.fsm.LimitTokensByLog(s.logs.GetLog)
 	wasReset := false
 	if !s.cfg.InMemory {
 		id, err := datadir.ACLReset(s.cfg.DataDir)
@@ -46,6 +49,23 @@ func (s *Store) prepareACL() {
 	}
 	// A follower may not have applied its own reset yet, so its state does not count after one.
 	s.proposeACL(first, wasReset)
+}
+
+// tokenPoll is the interval of limitTokens.
+const tokenPoll = time.Second
+
+// limitTokens makes the leader's view of the lives of tokens that of the cluster.
+func (s *Store) limitTokens() {
+	if !s.IsLeader() {
+		return
+	}
+	for limits := range slices.Chunk(s.fsm.TokenLimits(), command.MaxTokenLimits) {
+		m := &command.Acl{Step: command.Acl_LIMIT_TOKENS, Limits: limits}
+		if _, err := s.Apply(s.closing, Own("expiry of tokens", m)); err != nil {
+			s.log.Debug("proposing the expiry of tokens failed; trying again", "error", err)
+			return
+		}
+	}
 }
 
 // proposeACL proposes a command until it is applied, also while there is no leader or no cluster

@@ -52,6 +52,7 @@ func (s *Store) loops(ticks *clustertime.Ticker) []loop {
 		{"report on the history", s.reportHistory},
 		{"dropped history", func() { s.every(historyPoll, s.purgeInBackground) }},
 		{"first token", s.prepareACL},
+		{"expiry of tokens", func() { s.every(tokenPoll, s.limitTokens) }},
 		{"progress", func() { s.every(leadershipPoll, s.progress.check) }},
 		{"election timer", s.timer.run},
 	}

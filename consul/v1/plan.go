@@ -149,6 +149,11 @@ func (p *plan) check(i int, op *kvOp, s *keyState) error {
 		return p.fail(i, "failed session check for key %q, it is not held by session %q", op.Key, op.Session)
 	case op.Verb == "check-session" && s.modify != 0: // also after a set, which keeps the holder
 		p.compare(op.Key, s)
+		if !s.changed && s.session != "" { // so that the holder's deletions start no lock delay
+			p.txn.Compare = append(p.txn.Compare, &kv.Compare{
+				Key: []byte(op.Key), Target: kv.CompareSession, Operator: kv.Equal, Value: []byte(s.session),
+			})
+		}
 	}
 	p.requireUnchanged(op.Key, s)
 	return p.run(i, &kv.Op{Kind: kv.OpGet, Key: []byte(op.Key)}, true, op.Verb == "get")

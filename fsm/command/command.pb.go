@@ -422,6 +422,9 @@ const (
 	// SIGN_OUT ends one sign-in of a token to the console. It does not count as a change of the
 	// token, and has no effect if the token does not exist.
 	Acl_SIGN_OUT Acl_Step = 12
+	// LIMIT_TOKENS shortens the lives of tokens. It has no id, does not count as a change
+	// of the tokens, and skips those that do not exist or never expire.
+	Acl_LIMIT_TOKENS Acl_Step = 13
 )
 
 // Enum value maps for Acl_Step.
@@ -440,6 +443,7 @@ var (
 		10: "DELETE_LOGIN_RULE",
 		11: "LOGIN",
 		12: "SIGN_OUT",
+		13: "LIMIT_TOKENS",
 	}
 	Acl_Step_value = map[string]int32{
 		"STEP_UNSPECIFIED":  0,
@@ -455,6 +459,7 @@ var (
 		"DELETE_LOGIN_RULE": 10,
 		"LOGIN":             11,
 		"SIGN_OUT":          12,
+		"LIMIT_TOKENS":      13,
 	}
 )
 
@@ -541,7 +546,7 @@ func (x Restore_Step) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Restore_Step.Descriptor instead.
 func (Restore_Step) EnumDescriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{27, 0}
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{28, 0}
 }
 
 type Result_Code int32
@@ -700,7 +705,7 @@ func (x Result_Code) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Result_Code.Descriptor instead.
 func (Result_Code) EnumDescriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{28, 0}
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{29, 0}
 }
 
 // Header has the fields that all types of entries share.
@@ -2486,6 +2491,8 @@ type Acl struct {
 	DeniedNames []string `protobuf:"bytes,14,rep,name=denied_names,json=deniedNames,proto3" json:"denied_names,omitempty"`
 	// sign_in is for SIGN_OUT, and is an acl.SignIn.
 	SignIn int64 `protobuf:"varint,15,opt,name=sign_in,json=signIn,proto3" json:"sign_in,omitempty"`
+	// limits are for LIMIT_TOKENS.
+	Limits []*TokenLimit `protobuf:"bytes,16,rep,name=limits,proto3" json:"limits,omitempty"`
 	// The other fields are for LOGIN. rule_index is the modify index of the rule that has accepted the
 	// JWT, and replaces has the ids of the tokens that make room. The hashes are as in acl.Token.
 	RuleIndex     uint64   `protobuf:"varint,10,opt,name=rule_index,json=ruleIndex,proto3" json:"rule_index,omitempty"`
@@ -2603,6 +2610,13 @@ func (x *Acl) GetSignIn() int64 {
 	return 0
 }
 
+func (x *Acl) GetLimits() []*TokenLimit {
+	if x != nil {
+		return x.Limits
+	}
+	return nil
+}
+
 func (x *Acl) GetRuleIndex() uint64 {
 	if x != nil {
 		return x.RuleIndex
@@ -2631,6 +2645,59 @@ func (x *Acl) GetClaimsHash() uint64 {
 	return 0
 }
 
+// TokenLimit says that a token expires after at most ttl nanoseconds.
+type TokenLimit struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Ttl           int64                  `protobuf:"varint,2,opt,name=ttl,proto3" json:"ttl,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TokenLimit) Reset() {
+	*x = TokenLimit{}
+	mi := &file_fsm_command_command_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TokenLimit) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TokenLimit) ProtoMessage() {}
+
+func (x *TokenLimit) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_command_command_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TokenLimit.ProtoReflect.Descriptor instead.
+func (*TokenLimit) Descriptor() ([]byte, []int) {
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *TokenLimit) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *TokenLimit) GetTtl() int64 {
+	if x != nil {
+		return x.Ttl
+	}
+	return 0
+}
+
 // FormatRaise raises the format of the log (package logformat). It is proposed only when every
 // member reads the new format.
 type FormatRaise struct {
@@ -2642,7 +2709,7 @@ type FormatRaise struct {
 
 func (x *FormatRaise) Reset() {
 	*x = FormatRaise{}
-	mi := &file_fsm_command_command_proto_msgTypes[26]
+	mi := &file_fsm_command_command_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2654,7 +2721,7 @@ func (x *FormatRaise) String() string {
 func (*FormatRaise) ProtoMessage() {}
 
 func (x *FormatRaise) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_command_command_proto_msgTypes[26]
+	mi := &file_fsm_command_command_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2667,7 +2734,7 @@ func (x *FormatRaise) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormatRaise.ProtoReflect.Descriptor instead.
 func (*FormatRaise) Descriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{26}
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *FormatRaise) GetFormat() uint32 {
@@ -2704,7 +2771,7 @@ type Restore struct {
 
 func (x *Restore) Reset() {
 	*x = Restore{}
-	mi := &file_fsm_command_command_proto_msgTypes[27]
+	mi := &file_fsm_command_command_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2716,7 +2783,7 @@ func (x *Restore) String() string {
 func (*Restore) ProtoMessage() {}
 
 func (x *Restore) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_command_command_proto_msgTypes[27]
+	mi := &file_fsm_command_command_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2729,7 +2796,7 @@ func (x *Restore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Restore.ProtoReflect.Descriptor instead.
 func (*Restore) Descriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{27}
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Restore) GetStep() Restore_Step {
@@ -2844,7 +2911,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_fsm_command_command_proto_msgTypes[28]
+	mi := &file_fsm_command_command_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2856,7 +2923,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_command_command_proto_msgTypes[28]
+	mi := &file_fsm_command_command_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2869,7 +2936,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{28}
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Result) GetCode() Result_Code {
@@ -3027,7 +3094,7 @@ type OpResult struct {
 
 func (x *OpResult) Reset() {
 	*x = OpResult{}
-	mi := &file_fsm_command_command_proto_msgTypes[29]
+	mi := &file_fsm_command_command_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3039,7 +3106,7 @@ func (x *OpResult) String() string {
 func (*OpResult) ProtoMessage() {}
 
 func (x *OpResult) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_command_command_proto_msgTypes[29]
+	mi := &file_fsm_command_command_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3052,7 +3119,7 @@ func (x *OpResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpResult.ProtoReflect.Descriptor instead.
 func (*OpResult) Descriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{29}
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *OpResult) GetFound() bool {
@@ -3319,7 +3386,7 @@ const file_fsm_command_command_proto_rawDesc = "" +
 	"\fBackupMarker\x12\x12\n" +
 	"\x04full\x18\x01 \x01(\x04R\x04full\x12\x16\n" +
 	"\x06random\x18\x05 \x01(\rR\x06random\x12\x1a\n" +
-	"\btimeline\x18\x06 \x01(\rR\btimeline\"\x96\x05\n" +
+	"\btimeline\x18\x06 \x01(\rR\btimeline\"\xdf\x05\n" +
 	"\x03Acl\x12/\n" +
 	"\x04step\x18\x01 \x01(\x0e2\x1b.konsul.command.v1.Acl.StepR\x04step\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12 \n" +
@@ -3331,14 +3398,15 @@ const file_fsm_command_command_proto_rawDesc = "" +
 	"\fgiven_secret\x18\b \x01(\bR\vgivenSecret\x12\x12\n" +
 	"\x04name\x18\t \x01(\tR\x04name\x12!\n" +
 	"\fdenied_names\x18\x0e \x03(\tR\vdeniedNames\x12\x17\n" +
-	"\asign_in\x18\x0f \x01(\x03R\x06signIn\x12\x1d\n" +
+	"\asign_in\x18\x0f \x01(\x03R\x06signIn\x125\n" +
+	"\x06limits\x18\x10 \x03(\v2\x1d.konsul.command.v1.TokenLimitR\x06limits\x12\x1d\n" +
 	"\n" +
 	"rule_index\x18\n" +
 	" \x01(\x04R\truleIndex\x12\x1a\n" +
 	"\breplaces\x18\v \x03(\tR\breplaces\x12\x19\n" +
 	"\bjwt_hash\x18\f \x01(\x06R\ajwtHash\x12\x1f\n" +
 	"\vclaims_hash\x18\r \x01(\x06R\n" +
-	"claimsHash\"\xe5\x01\n" +
+	"claimsHash\"\xf7\x01\n" +
 	"\x04Step\x12\x14\n" +
 	"\x10STEP_UNSPECIFIED\x10\x00\x12\x0e\n" +
 	"\n" +
@@ -3354,7 +3422,12 @@ const file_fsm_command_command_proto_rawDesc = "" +
 	"\x11DELETE_LOGIN_RULE\x10\n" +
 	"\x12\t\n" +
 	"\x05LOGIN\x10\v\x12\f\n" +
-	"\bSIGN_OUT\x10\f\"%\n" +
+	"\bSIGN_OUT\x10\f\x12\x10\n" +
+	"\fLIMIT_TOKENS\x10\r\".\n" +
+	"\n" +
+	"TokenLimit\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x10\n" +
+	"\x03ttl\x18\x02 \x01(\x03R\x03ttl\"%\n" +
 	"\vFormatRaise\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\"\xb4\x02\n" +
 	"\aRestore\x123\n" +
@@ -3492,7 +3565,7 @@ func file_fsm_command_command_proto_rawDescGZIP() []byte {
 }
 
 var file_fsm_command_command_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_fsm_command_command_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
+var file_fsm_command_command_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
 var file_fsm_command_command_proto_goTypes = []any{
 	(Type)(0),                   // 0: konsul.command.v1.Type
 	(Op_Kind)(0),                // 1: konsul.command.v1.Op.Kind
@@ -3528,14 +3601,15 @@ var file_fsm_command_command_proto_goTypes = []any{
 	(*HistoryDrop)(nil),         // 31: konsul.command.v1.HistoryDrop
 	(*BackupMarker)(nil),        // 32: konsul.command.v1.BackupMarker
 	(*Acl)(nil),                 // 33: konsul.command.v1.Acl
-	(*FormatRaise)(nil),         // 34: konsul.command.v1.FormatRaise
-	(*Restore)(nil),             // 35: konsul.command.v1.Restore
-	(*Result)(nil),              // 36: konsul.command.v1.Result
-	(*OpResult)(nil),            // 37: konsul.command.v1.OpResult
-	(*record.Check)(nil),        // 38: konsul.record.v1.Check
-	(record.Status)(0),          // 39: konsul.record.v1.Status
-	(*record.Service)(nil),      // 40: konsul.record.v1.Service
-	(*record.Node)(nil),         // 41: konsul.record.v1.Node
+	(*TokenLimit)(nil),          // 34: konsul.command.v1.TokenLimit
+	(*FormatRaise)(nil),         // 35: konsul.command.v1.FormatRaise
+	(*Restore)(nil),             // 36: konsul.command.v1.Restore
+	(*Result)(nil),              // 37: konsul.command.v1.Result
+	(*OpResult)(nil),            // 38: konsul.command.v1.OpResult
+	(*record.Check)(nil),        // 39: konsul.record.v1.Check
+	(record.Status)(0),          // 40: konsul.record.v1.Status
+	(*record.Service)(nil),      // 41: konsul.record.v1.Service
+	(*record.Node)(nil),         // 42: konsul.record.v1.Node
 }
 var file_fsm_command_command_proto_depIdxs = []int32{
 	1,  // 0: konsul.command.v1.Op.kind:type_name -> konsul.command.v1.Op.Kind
@@ -3545,29 +3619,30 @@ var file_fsm_command_command_proto_depIdxs = []int32{
 	9,  // 4: konsul.command.v1.Txn.then:type_name -> konsul.command.v1.Op
 	9,  // 5: konsul.command.v1.Txn.else:type_name -> konsul.command.v1.Op
 	11, // 6: konsul.command.v1.Bulk.parts:type_name -> konsul.command.v1.Txn
-	38, // 7: konsul.command.v1.CheckSet.check:type_name -> konsul.record.v1.Check
-	39, // 8: konsul.command.v1.CheckUpdate.status:type_name -> konsul.record.v1.Status
+	39, // 7: konsul.command.v1.CheckSet.check:type_name -> konsul.record.v1.Check
+	40, // 8: konsul.command.v1.CheckUpdate.status:type_name -> konsul.record.v1.Status
 	4,  // 9: konsul.command.v1.SessionCreate.behavior:type_name -> konsul.command.v1.SessionCreate.Behavior
 	27, // 10: konsul.command.v1.Batch.expect:type_name -> konsul.command.v1.Expect
 	28, // 11: konsul.command.v1.Batch.parts:type_name -> konsul.command.v1.Part
 	11, // 12: konsul.command.v1.Part.txn:type_name -> konsul.command.v1.Txn
-	40, // 13: konsul.command.v1.Part.service_set:type_name -> konsul.record.v1.Service
+	41, // 13: konsul.command.v1.Part.service_set:type_name -> konsul.record.v1.Service
 	17, // 14: konsul.command.v1.Part.service_delete:type_name -> konsul.command.v1.ServiceDelete
 	19, // 15: konsul.command.v1.Part.check_set:type_name -> konsul.command.v1.CheckSet
 	20, // 16: konsul.command.v1.Part.check_delete:type_name -> konsul.command.v1.CheckDelete
 	21, // 17: konsul.command.v1.Part.check_update:type_name -> konsul.command.v1.CheckUpdate
-	41, // 18: konsul.command.v1.Part.node_set:type_name -> konsul.record.v1.Node
+	42, // 18: konsul.command.v1.Part.node_set:type_name -> konsul.record.v1.Node
 	29, // 19: konsul.command.v1.Part.node_delete:type_name -> konsul.command.v1.NodeDelete
 	5,  // 20: konsul.command.v1.Acl.step:type_name -> konsul.command.v1.Acl.Step
-	6,  // 21: konsul.command.v1.Restore.step:type_name -> konsul.command.v1.Restore.Step
-	7,  // 22: konsul.command.v1.Result.code:type_name -> konsul.command.v1.Result.Code
-	37, // 23: konsul.command.v1.Result.results:type_name -> konsul.command.v1.OpResult
-	36, // 24: konsul.command.v1.Result.parts:type_name -> konsul.command.v1.Result
-	25, // [25:25] is the sub-list for method output_type
-	25, // [25:25] is the sub-list for method input_type
-	25, // [25:25] is the sub-list for extension type_name
-	25, // [25:25] is the sub-list for extension extendee
-	0,  // [0:25] is the sub-list for field type_name
+	34, // 21: konsul.command.v1.Acl.limits:type_name -> konsul.command.v1.TokenLimit
+	6,  // 22: konsul.command.v1.Restore.step:type_name -> konsul.command.v1.Restore.Step
+	7,  // 23: konsul.command.v1.Result.code:type_name -> konsul.command.v1.Result.Code
+	38, // 24: konsul.command.v1.Result.results:type_name -> konsul.command.v1.OpResult
+	37, // 25: konsul.command.v1.Result.parts:type_name -> konsul.command.v1.Result
+	26, // [26:26] is the sub-list for method output_type
+	26, // [26:26] is the sub-list for method input_type
+	26, // [26:26] is the sub-list for extension type_name
+	26, // [26:26] is the sub-list for extension extendee
+	0,  // [0:26] is the sub-list for field type_name
 }
 
 func init() { file_fsm_command_command_proto_init() }
@@ -3582,7 +3657,7 @@ func file_fsm_command_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_fsm_command_command_proto_rawDesc), len(file_fsm_command_command_proto_rawDesc)),
 			NumEnums:      8,
-			NumMessages:   30,
+			NumMessages:   31,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -183,6 +183,10 @@ var golden = map[string]struct {
 	"acl-update-token": {
 		nil, command.Type_TYPE_ACL, &command.Acl{Step: command.Acl_UPDATE_TOKEN, Id: "t-1", Policies: []string{"app"}},
 	},
+	"acl-limit-tokens": {
+		nil, command.Type_TYPE_ACL,
+		&command.Acl{Step: command.Acl_LIMIT_TOKENS, Limits: []*command.TokenLimit{{Id: "t-1", Ttl: 60e9}}},
+	},
 	"acl-sign-out": {nil, command.Type_TYPE_ACL, &command.Acl{Step: command.Acl_SIGN_OUT, Id: "t-1", SignIn: 18e17}},
 	"bulk": {nil, command.Type_TYPE_BULK, &command.Bulk{Parts: []*command.Txn{
 		{Then: []*command.Op{set("a", "1")}},

@@ -12,6 +12,9 @@ import (
 )
 
 func (m *Acl) validate() error {
+	if m.Step == Acl_LIMIT_TOKENS {
+		return m.checkLimits()
+	}
 	if err := checkPlainID("id", m.Id); err != nil {
 		return err
 	}
@@ -93,6 +96,21 @@ func (m *Acl) checkDeniedNames() error {
 				Field:   "denied_names",
 				Problem: fmt.Sprintf("has %q: write the whole name of the token, as %sVALUE", name, prefix),
 			}
+		}
+	}
+	return nil
+}
+
+// MaxTokenLimits bounds the tokens of one LIMIT_TOKENS.
+const MaxTokenLimits = 512
+
+func (m *Acl) checkLimits() error {
+	if len(m.Limits) > MaxTokenLimits {
+		return &LimitError{What: "limits", Limit: MaxTokenLimits, Got: len(m.Limits)}
+	}
+	for i, l := range m.Limits {
+		if err := cmp.Or(checkPlainID("id", l.GetId()), checkTTL("ttl", l.GetTtl())); err != nil {
+			return inList(err, "limits", i)
 		}
 	}
 	return nil

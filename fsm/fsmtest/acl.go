@@ -5,9 +5,11 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/logformat"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/security/acl"
@@ -86,6 +88,12 @@ func (m *Model) access(c *command.Acl) *command.Result {
 			all := slices.Compact(slices.Sorted(slices.Values(append(token.SignedOut, c.SignIn))))
 			token.SignedOut = all[max(len(all)-acl.MaxSignOuts, 0):]
 		}
+	case command.Acl_LIMIT_TOKENS:
+		for _, l := range c.Limits {
+			if t := m.ACL.Tokens[l.Id]; t.GetDeadline() != 0 {
+				m.limitToken(t, max(l.Ttl, 1))
+			}
+		}
 	case command.Acl_RESET:
 		m.ACL.Bootstrapped = m.ACL.Bootstrapped && m.ACL.Reset == c.Id
 		m.ACL.Used, m.ACL.Reset = true, c.Id
@@ -150,9 +158,16 @@ func (m *Model) newToken(c *command.Acl, res *command.Result) {
 		return
 	}
 	if c.Ttl > 0 {
-		t.Deadline = m.after(c.Ttl)
+		m.limitToken(t, c.Ttl)
 	}
 	m.ACL.Tokens[c.Id], m.ACL.Used, res.CreateIndex = t, true, m.Index
+}
+
+func (m *Model) limitToken(t *record.AclToken, ttl int64) {
+	t.Deadline = min(m.after(ttl), cmp.Or(t.Deadline, math.MaxInt64))
+	if m.format >= logformat.V7 && m.wall != 0 {
+		t.WallDeadline = min(m.wall+ttl/1000, cmp.Or(t.WallDeadline, math.MaxInt64))
+	}
 }
 
 // tokenWith returns the id of the first token whose secret has a hash, or "".

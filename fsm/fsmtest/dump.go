@@ -88,7 +88,7 @@ func dumpRecord(prefix string, key, value []byte) (string, error) {
 	default:
 		l := new(record.Lease)
 		err := keys.DecodeRecord(value, l)
-		return dumpLease(string(key), Lease{l.Deadline, l.Indexed, l.Output, l.Time, l.RevokedAt}), err
+		return dumpLease(string(key), Lease{l.Deadline, l.Indexed, l.Output, l.Time, l.RevokedAt, l.Session}), err
 	}
 	err := keys.DecodeRecord(value, m)
 	return dumpMessage(string(key), m), err
@@ -101,7 +101,7 @@ func dumpLease(key string, l Lease) string {
 	if l.Output != nil {
 		output = fmt.Sprintf(" %q", *l.Output)
 	}
-	return fmt.Sprintf("%s %d %d %d %d%s", key, l.Deadline, l.Indexed, l.Time, l.RevokedAt, output)
+	return fmt.Sprintf("%s %d %d %d %d%s", key, l.Deadline, l.Indexed, l.Time, l.RevokedAt, output+l.Session)
 }
 
 func dumpMessage(key string, m proto.Message) string {

@@ -41,6 +41,14 @@ func (g *Generator) Next(model *Model) Command {
 	if c.Type == command.Type_TYPE_NODE_SET && g.variants.IntN(3) == 0 {
 		c = Command{Type: command.Type_TYPE_USER_EVENT, Message: g.userEvent()}
 	}
+	switch p := g.variants.IntN(60); {
+	case model.format == 0 && p < 2: // so a log has entries of both formats
+		c = Raise()
+	case model.format != 0 && p == 0:
+		limit := &command.TokenLimit{Id: fmt.Sprint("t", g.variants.IntN(6)), Ttl: g.variants.Int64N(3) * 1e9}
+		m := &command.Acl{Step: command.Acl_LIMIT_TOKENS, Limits: []*command.TokenLimit{limit}}
+		c = Command{Type: command.Type_TYPE_ACL, Message: m}
+	}
 	g.sign(model, &c)
 	g.now += g.Rand.Int64N(int64(500 * time.Millisecond))
 	switch p := g.Rand.IntN(200); {

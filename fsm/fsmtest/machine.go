@@ -17,6 +17,7 @@ import (
 
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/logformat"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 )
 
@@ -264,4 +265,9 @@ func CAS(op *command.Op, index uint64) *command.Op {
 // DropHistory returns the command that drops the history of a prefix, or with "" all of it.
 func DropHistory(prefix string) Command {
 	return Command{Type: command.Type_TYPE_HISTORY_DROP, Message: &command.HistoryDrop{Prefix: []byte(prefix)}}
+}
+
+// Raise returns the command that raises the log to the newest format. A new Machine has the first.
+func Raise() Command {
+	return Command{Type: command.Type_TYPE_FORMAT_RAISE, Message: &command.FormatRaise{Format: logformat.Newest}}
 }

@@ -73,6 +73,8 @@ type Model struct {
 	DroppedPrefixes map[string]uint64
 	// restored is the index of the last restore; 0 = there was none.
 	restored uint64
+	// format is the one to which the log was raised; 0 = it was not.
+	format uint32
 }
 
 // DumpEvery is how many entries apart the model remembers a dump.
@@ -166,6 +168,8 @@ func (m *Model) apply(c Command) *command.Result {
 		}
 	case *command.Acl:
 		return m.access(msg)
+	case *command.FormatRaise:
+		m.format = max(m.format, msg.Format)
 	case *command.UserEvent:
 		m.userEvent(msg)
 	case *command.BackupMarker:
@@ -205,15 +209,19 @@ func (m *Model) txn(txn *command.Txn) *command.Result {
 			res.Succeeded, res.FailedCompare = false, uint32(i)
 		}
 	}
-	ops := txn.Then
+	guards, ops := txn.Compare, txn.Then
 	if !res.Succeeded {
-		ops = txn.Else
+		guards, ops = nil, txn.Else
 	}
-	now, unheld := m.Registry.Now, maps.Clone(m.unheld)
+	now, unheld, leases := m.Registry.Now, maps.Clone(m.unheld), maps.Clone(m.Registry.Leases)
+	m.delayDeleted(guards, ops)
 	for i, op := range ops {
 		out := &command.OpResult{}
 		if refusal := m.op(state, op, out); refusal != nil {
-			m.Registry.Now, m.unheld = now, unheld
+			m.Registry.Now, m.unheld, m.Registry.Leases = now, unheld, leases
+			if refusal.Code == command.Result_NOT_HOLDER && len(ops) == 1 {
+				m.endOwnDelay(string(op.Key), op.Session)
+			}
 			delete(m.Deleted, m.Index)
 			kv, exists := before[string(op.Key)]
 			refusal.Index, refusal.Succeeded, refusal.FailedOp = m.Index, res.Succeeded, uint32(i)
@@ -274,6 +282,7 @@ func (m *Model) op(state map[string]KV, op *command.Op, out *command.OpResult) *
 			if refusal := m.checkAcquire(state, key, op.Session); refusal != nil {
 				return refusal
 			}
+			m.endOwnDelay(key, op.Session)
 			kv.LockCount++
 			kv.Session, kv.Lock = op.Session, m.Index
 		} else if kv.Lock <= m.restored { // the writes that the restore undid may have had a later holder
@@ -367,7 +376,7 @@ func (m *Model) checkAcquire(state map[string]KV, key, session string) *command.
 	if holder := state[key].Session; holder != "" {
 		return &command.Result{Code: command.Result_LOCK_HELD, Session: holder}
 	}
-	if refusal := m.checkDelay(key); refusal != nil {
+	if refusal := m.checkDelay(key); refusal != nil && m.Registry.Leases["sys:delay:"+key].Session != session {
 		return refusal
 	}
 	held := 0

@@ -21,6 +21,8 @@ type Lease struct {
 	Time int64
 	// RevokedAt is the index in the marker of a revoked owner.
 	RevokedAt uint64
+	// Session need not wait for the lock delay of a deleted key.
+	Session string
 }
 
 // Registry is the newest state of services, checks, sessions and time in the model.
@@ -475,6 +477,7 @@ func (m *Model) endDue(state map[string]KV, subject string, now int64) uint64 {
 			return 0
 		}
 		delete(state, string(of.Key))
+		m.delayDeletedKey(string(of.Key), kv.Session)
 		return 1
 	}
 	l, found := m.Registry.Leases[subject]
@@ -520,10 +523,7 @@ func (m *Model) endSession(state map[string]KV, id string) {
 			m.markModified(&kv)
 			state[key] = kv
 		}
-		if s.LockDelay > 0 {
-			subject := "sys:delay:" + key // a restore may have set a longer delay
-			m.leaseUntil(subject, max(m.after(s.LockDelay), m.Registry.Leases[subject].Deadline))
-		}
+		m.startDelay(key, s.LockDelay, "")
 	}
 	delete(m.Registry.Sessions, id)
 	delete(m.unheld, id)

@@ -70,7 +70,7 @@ func (m *Model) Restore(backup *Backup, index uint64, stamp int64) {
 	m.Registry, m.results, m.resultQueue, m.unheld = b.registry, b.results, b.resultQueue, b.unheld
 	for subject, delay := range delays {
 		if delay > 0 {
-			m.leaseUntil(subject, max(m.Registry.Now+delay, m.Registry.Leases[subject].Deadline))
+			m.delayUntil(subject, max(m.Registry.Now+delay, m.Registry.Leases[subject].Deadline), "")
 		}
 	}
 	m.end()
@@ -88,7 +88,8 @@ func (b *Backup) shiftTo(now int64) {
 		}
 	}
 	for subject, l := range b.registry.Leases {
-		b.registry.Leases[subject] = Lease{l.Deadline + offset, l.Indexed + offset, l.Output, l.Time, l.RevokedAt}
+		l.Deadline, l.Indexed = l.Deadline+offset, l.Indexed+offset
+		b.registry.Leases[subject] = l
 	}
 	for key, result := range b.results {
 		result.deadline += offset

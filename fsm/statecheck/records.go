@@ -190,10 +190,14 @@ func checkGone(c *checker, r snapshot.Record, _ []byte, m proto.Message) error {
 }
 
 func checkDelay(c *checker, r snapshot.Record, key []byte, m proto.Message) error {
-	if err := keys.CheckKey(key); err != nil {
+	l := m.(*record.Lease)
+	if len(key) == 0 { // the delay of a prefix, which may be empty
+		key = l.Prefix
+	}
+	if err := keys.CheckKey(key); err != nil && len(key) > 0 {
 		return err
 	}
-	return c.ends(r.Key, m.(*record.Lease))
+	return c.ends(r.Key, l)
 }
 
 // ends adds a lease's entry in the index of deadlines.

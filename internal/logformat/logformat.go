@@ -25,7 +25,13 @@ var (
 
 	// Added has the format of each part of a command that First does not have, by its full name.
 	// Commands also contain the messages Service, Check and Node of record.proto.
-	Added = map[string]uint32{}
+	Added = map[string]uint32{
+		"konsul.command.v1.Acl.LIMIT_TOKENS": V7,
+		"konsul.command.v1.Acl.limits":       V7,
+		"konsul.command.v1.TokenLimit":       V7,
+		"konsul.command.v1.TokenLimit.id":    V7,
+		"konsul.command.v1.TokenLimit.ttl":   V7,
+	}
 )
 
 // ErrTooOld means that data has a format before First.

@@ -12,10 +12,13 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/neogan74/konsul/internal/logformat"
+	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
@@ -26,7 +29,7 @@ func TestMain(m *testing.M) { harness.Main(m) }
 const management = "the-management-token-of-the-fixtures"
 
 // fixture is a directory with data.tar.gz, full.snap, increment.snap, app.token and host.json. An
-// encrypted one also has encryption.key.
+// encrypted one also has encryption.key. From format 7 on there is also expired.token.
 type fixture string
 
 func (f fixture) path(name string) string { return filepath.Join(string(f), name) }
@@ -105,8 +108,8 @@ func forEachFixture(t *testing.T, test func(*testing.T, fixture)) {
 // the umask, and the program refuses a key that other users can write.
 func privateCopy(t *testing.T, dir string) fixture {
 	t.Helper()
-	f := fixture(filepath.Join(t.TempDir(), filepath.Base(dir)))
-	require.NoError(t, os.Mkdir(string(f), 0o700))
+	f := fixture(filepath.Join(t.TempDir(), filepath.Base(filepath.Dir(dir)), filepath.Base(dir)))
+	require.NoError(t, os.MkdirAll(string(f), 0o700))
 	files, err := os.ReadDir(dir)
 	require.NoError(t, err)
 	for _, file := range files {
@@ -187,18 +190,58 @@ func (f fixture) checkState(t *testing.T, n *harness.Node) {
 	get(t, n.Client, "/services/web/checks", 200, `"warning"`, `"slow"`)
 	get(t, n.Client, "/v1/health/service/db", 200, `"Node":"app1"`, `"192.0.2.7"`, `"Port":5432`, `"serfHealth"`)
 
-	secret, err := os.ReadFile(f.path("app.token"))
-	require.NoError(t, err)
-	app := n.As(strings.TrimSpace(string(secret)))
-	defer app.CloseIdle()
-	get(t, app, "/acl/self", 200, `"id":"app"`, `"name":"app"`, `"expires_in"`)
-	get(t, app, "/kv", 200, `["app/binary","app/color","app/lock","app/ttl"]`)
+	f.checkTokens(t, n)
+	if f.header(t).Format >= logformat.V7 {
+		response, err := n.Do(testkit.Context(t), "PUT", "/kv/delayed?acquire="+lock.Session, nil)
+		require.NoError(t, err)
+		assert.Contains(t, string(response.Body), `"lock_delay"`)
+	}
 
 	written, err := harness.AcrossElections(func(ctx context.Context) (harness.Written, error) {
 		return n.Put(ctx, "new", nil, "")
 	})
 	require.NoError(t, err)
 	assert.Greater(t, written.ModifyIndex, lock.ModifyIndex)
+}
+
+// tokenLife is that of app.token. It was 30 days in format 6.
+const tokenLife = 3650 * 24 * time.Hour
+
+// header returns the header of the fixture's last backup.
+func (f fixture) header(t *testing.T) snapshot.Header {
+	t.Helper()
+	// The encrypted fixture of a version was written seconds after the plain one.
+	version := filepath.Base(filepath.Dir(string(f)))
+	file, err := os.Open(filepath.Join(harness.Root(), "test/compat/testdata", version, "plain/increment.snap"))
+	require.NoError(t, err)
+	defer file.Close()
+	backup, err := snapshot.NewReader(file)
+	require.NoError(t, err)
+	return backup.Header()
+}
+
+// checkTokens checks that tokens have aged while the fixture was stored.
+func (f fixture) checkTokens(t *testing.T, n *harness.Node) {
+	t.Helper()
+	as := func(file string) *harness.Client {
+		secret, err := os.ReadFile(f.path(file))
+		require.NoError(t, err)
+		c := n.As(strings.TrimSpace(string(secret)))
+		t.Cleanup(c.CloseIdle)
+		return c
+	}
+	h, life := f.header(t), 30*24*time.Hour
+	if h.Format >= logformat.V7 {
+		life = tokenLife
+		get(t, as("expired.token"), "/acl/self", 401)
+	}
+	app := as("app.token")
+	if left := time.Until(time.Unix(0, h.CreatedAt).Add(life)); left > time.Hour {
+		get(t, app, "/acl/self", 200, `"id":"app"`, `"name":"app"`, `"expires_in"`)
+		get(t, app, "/kv", 200, `["app/binary","app/color","app/lock","app/ttl"]`)
+	} else if left < -time.Hour {
+		get(t, app, "/acl/self", 401)
+	}
 }
 
 func TestDataDirectoriesOpen(t *testing.T) {

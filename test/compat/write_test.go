@@ -10,6 +10,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -32,6 +33,7 @@ func TestWriteFixtures(t *testing.T) {
 	for _, kind := range []string{"plain", "encrypted"} {
 		fixture(filepath.Join(dir, kind)).write(t)
 	}
+	harness.Hold(t.Context(), time.Minute+5*time.Second) // the tests need expired.token to have expired
 }
 
 // send requires that a request succeeds. header holds names and values alternately.
@@ -70,7 +72,7 @@ func (f fixture) write(t *testing.T) {
 	n.Start()
 	n.WaitReady(testkit.Timeout)
 
-	// TTLs count in cluster time, so they do not expire in the fixtures.
+	// TTLs count in cluster time, so they do not expire in the fixtures. Tokens do.
 	konsul("kv", "put", "app/color", "blue")
 	konsul("kv", "put", "app/deleted", "gone")
 	konsul("kv", "put", "app/ttl", "v", "--ttl", "24h")
@@ -81,8 +83,12 @@ func (f fixture) write(t *testing.T) {
 	konsul("service", "register", "web", "--address", "192.0.2.1", "--port", "8080", "--tag", "primary",
 		"--meta", "zone=a", "--check-ttl", "24h")
 	send(t, n.Client, "PUT", "/acl/policies/app", `{"rules":{"keys":{"app/":"read"}}}`)
-	konsul("acl", "token", "create", "--id", "app", "--policy", "app", "--expires-in", "720h",
+	konsul("acl", "token", "create", "--id", "app", "--policy", "app", "--expires-in", tokenLife.String(),
 		"--out", f.path("app.token"))
+	konsul("acl", "token", "create", "--id", "expired", "--policy", "app", "--expires-in", "1m",
+		"--out", f.path("expired.token"))
+	former := konsul("session", "create", "--name", "former", "--ttl", "24h", "--lock-delay", "1h")
+	konsul("kv", "put", "delayed", "held", "--acquire", former)
 	rule, err := json.Marshal(apitest.LoginRule(logintest.New(), "app"))
 	require.NoError(t, err)
 	send(t, n.Client, "PUT", "/acl/login-rules/ci", string(rule))
@@ -105,6 +111,7 @@ func (f fixture) write(t *testing.T) {
 	konsul("kv", "put", "app/color", "green", "--flags", "42")
 	konsul("kv", "put", "large/late", largeValue)
 	konsul("kv", "delete", "app/deleted")
+	konsul("kv", "delete", "delayed") // starts its lock delay
 	send(t, n.Client, "POST", "/bulk",
 		`{"ops":[{"op":"set","key":"bulk/set","value":"v"},{"op":"add","key":"bulk/sum","delta":5}]}`)
 	signInAndOut(t, n)

@@ -332,6 +332,10 @@ func (c *client) useLock(name string) {
 	case n < 11:
 		c.endLockDelay(name)
 		return
+	case n < 12: // by the holder or another client
+		ch = single(&command.Op{Kind: command.Op_DELETE, Key: key})
+	case n < 13:
+		ch = transaction(&command.Txn{Then: []*command.Op{fsmtest.DeletePrefix(name)}})
 	case n < 18:
 		ch = renewSession(c.session)
 	case n < 19:

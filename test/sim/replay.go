@@ -235,6 +235,8 @@ func (r *replayer) apply(e logEntry) {
 		} else { // a run has too few prefixes to reach their limit
 			r.drops = append(r.drops, prefixDrop{string(m.Prefix), e.index})
 		}
+	case *command.FormatRaise:
+		r.applyToModel(e)
 	case *command.Bulk:
 		r.applyBulk(e, m)
 	case *command.Batch:

@@ -1747,7 +1747,12 @@ type Lease struct {
 	// instance stopped being healthy, as in KV.
 	Time int64 `protobuf:"varint,4,opt,name=time,proto3" json:"time,omitempty"`
 	// revoked_at is only set in the marker of a revoked name. It is the index of the revocation.
-	RevokedAt     uint64 `protobuf:"varint,5,opt,name=revoked_at,json=revokedAt,proto3" json:"revoked_at,omitempty"`
+	RevokedAt uint64 `protobuf:"varint,5,opt,name=revoked_at,json=revokedAt,proto3" json:"revoked_at,omitempty"`
+	// session is only set in the lock delay of a deleted key. It is the former holder, which need not
+	// wait.
+	Session string `protobuf:"bytes,6,opt,name=session,proto3" json:"session,omitempty"`
+	// prefix is only set in the lock delay without a key, which applies to all keys with this prefix.
+	Prefix        []byte `protobuf:"bytes,7,opt,name=prefix,proto3" json:"prefix,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1815,6 +1820,20 @@ func (x *Lease) GetRevokedAt() uint64 {
 		return x.RevokedAt
 	}
 	return 0
+}
+
+func (x *Lease) GetSession() string {
+	if x != nil {
+		return x.Session
+	}
+	return ""
+}
+
+func (x *Lease) GetPrefix() []byte {
+	if x != nil {
+		return x.Prefix
+	}
+	return nil
 }
 
 // Time is the value under "sys:time".
@@ -2777,7 +2796,10 @@ type AclToken struct {
 	Time   int64  `protobuf:"varint,10,opt,name=time,proto3" json:"time,omitempty"`
 	Author string `protobuf:"bytes,11,opt,name=author,proto3" json:"author,omitempty"`
 	// signed_out is as in acl.Token.
-	SignedOut     []int64 `protobuf:"varint,12,rep,packed,name=signed_out,json=signedOut,proto3" json:"signed_out,omitempty"`
+	SignedOut []int64 `protobuf:"varint,12,rep,packed,name=signed_out,json=signedOut,proto3" json:"signed_out,omitempty"`
+	// wall_deadline is the deadline in microseconds since 1970, by the leader's wall clock. It is 0 if
+	// the token never expires, or is from format 6. No entry's effect depends on it.
+	WallDeadline  int64 `protobuf:"varint,13,opt,name=wall_deadline,json=wallDeadline,proto3" json:"wall_deadline,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2894,6 +2916,13 @@ func (x *AclToken) GetSignedOut() []int64 {
 		return x.SignedOut
 	}
 	return nil
+}
+
+func (x *AclToken) GetWallDeadline() int64 {
+	if x != nil {
+		return x.WallDeadline
+	}
+	return 0
 }
 
 // AclLoginRule is the value under "sys:acl-login:" + name.
@@ -3152,14 +3181,16 @@ const file_internal_persistence_record_record_proto_rawDesc = "" +
 	" \x03(\fR\x06owners\x12\x1e\n" +
 	"\n" +
 	"recipients\x18\v \x03(\x06R\n" +
-	"recipients\"\x98\x01\n" +
+	"recipients\"\xca\x01\n" +
 	"\x05Lease\x12\x1a\n" +
 	"\bdeadline\x18\x01 \x01(\x03R\bdeadline\x12\x18\n" +
 	"\aindexed\x18\x02 \x01(\x03R\aindexed\x12\x1b\n" +
 	"\x06output\x18\x03 \x01(\tH\x00R\x06output\x88\x01\x01\x12\x12\n" +
 	"\x04time\x18\x04 \x01(\x03R\x04time\x12\x1d\n" +
 	"\n" +
-	"revoked_at\x18\x05 \x01(\x04R\trevokedAtB\t\n" +
+	"revoked_at\x18\x05 \x01(\x04R\trevokedAt\x12\x18\n" +
+	"\asession\x18\x06 \x01(\tR\asession\x12\x16\n" +
+	"\x06prefix\x18\a \x01(\fR\x06prefixB\t\n" +
 	"\a_output\"M\n" +
 	"\x04Time\x12\x10\n" +
 	"\x03now\x18\x01 \x01(\x03R\x03now\x12\x14\n" +
@@ -3227,7 +3258,7 @@ const file_internal_persistence_record_record_proto_rawDesc = "" +
 	"\fcreate_index\x18\x03 \x01(\x04R\vcreateIndex\x12!\n" +
 	"\fmodify_index\x18\x04 \x01(\x04R\vmodifyIndex\x12\x12\n" +
 	"\x04time\x18\x05 \x01(\x03R\x04time\x12\x16\n" +
-	"\x06author\x18\x06 \x01(\tR\x06author\"\xdd\x02\n" +
+	"\x06author\x18\x06 \x01(\tR\x06author\"\x82\x03\n" +
 	"\bAclToken\x12 \n" +
 	"\vdescription\x18\x01 \x01(\tR\vdescription\x12\x16\n" +
 	"\x06sha256\x18\x02 \x01(\fR\x06sha256\x12\x1a\n" +
@@ -3243,7 +3274,8 @@ const file_internal_persistence_record_record_proto_rawDesc = "" +
 	" \x01(\x03R\x04time\x12\x16\n" +
 	"\x06author\x18\v \x01(\tR\x06author\x12\x1d\n" +
 	"\n" +
-	"signed_out\x18\f \x03(\x03R\tsignedOut\"\xb0\x01\n" +
+	"signed_out\x18\f \x03(\x03R\tsignedOut\x12#\n" +
+	"\rwall_deadline\x18\r \x01(\x03R\fwallDeadline\"\xb0\x01\n" +
 	"\fAclLoginRule\x12\x12\n" +
 	"\x04rule\x18\x01 \x01(\tR\x04rule\x12\x1a\n" +
 	"\bpolicies\x18\x02 \x03(\tR\bpolicies\x12!\n" +

@@ -96,6 +96,8 @@ type Token struct {
 	Policies []string
 	// Expires is in nanoseconds of cluster time; 0 = never.
 	Expires int64
+	// WallDeadline is Expires by the leader's wall clock; zero for a token from format 6.
+	WallDeadline time.Time
 	// LocalDeadline ends the token's access on this node even if an outage stops cluster time. It
 	// differs between nodes, so applying an entry must not read it.
 	LocalDeadline            *Deadline
