@@ -13,8 +13,8 @@ import (
 // The deletion of a held key ends its lock while the holder may still be working. So from format 7
 // on it starts the holder's lock delay, unless the transaction names the holder.
 
-// maxDeletedLockBytes bounds the lock delays that the deleted prefixes of one entry start for single
-// keys, which count as for maxDelayBytes. It is a constant of the format.
+// maxDeletedLockBytes bounds the lock delays that the deleted prefixes of one entry start for
+// single keys, which count as for maxDelayBytes. It is a constant of the format.
 const maxDeletedLockBytes = 128 << 10
 
 // deletedLocks collects the locks that an entry is about to delete.
@@ -25,8 +25,8 @@ type deletedLocks struct {
 	// holder is the session that was read last, because the keys of a prefix come by session.
 	holder *record.Session
 	locks  []deletedLock
-	// others stands for the locks beyond maxDeletedLockBytes: it has their common prefix as its key,
-	// and their longest delay.
+	// others stands for the locks beyond maxDeletedLockBytes: it has their common prefix as its
+	// key, and their longest delay.
 	others deletedLock
 }
 

@@ -20,8 +20,8 @@ import (
 const (
 	// wallSkew is how far a node's wall clock may be ahead without ending an old token early.
 	wallSkew = 3 * time.Second
-	// newTokenAge is the age up to which a token that arrives in the log counts as new. So a running
-	// node tolerates this much skew.
+	// newTokenAge is the age up to which a token that arrives in the log counts as new. So a
+	// running node tolerates this much skew.
 	newTokenAge = time.Minute
 )
 
@@ -89,8 +89,8 @@ func (f *FSM) TokenLimits() (limits []*command.TokenLimit) {
 	return limits
 }
 
-// LimitTokensByLog gives the tokens from format 6 that the engine had at the start a deadline on the
-// wall clock, from the stamp of the last entry before the start. read is raft.LogStore.GetLog.
+// LimitTokensByLog gives the tokens from format 6 that the engine had at the start a deadline on
+// the wall clock, from the stamp of the last entry before the start. read is raft.LogStore.GetLog.
 func (f *FSM) LimitTokensByLog(read func(uint64, *raft.Log) error) {
 	var stamp command.Stamp
 	var l raft.Log

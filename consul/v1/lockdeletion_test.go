@@ -31,7 +31,7 @@ func TestDeletingALockStartsItsDelay(t *testing.T) {
 	ask(t, s, "PUT", "/v1/kv/b/1?release="+holder, "", 200, "false")
 	acquire("b/1", next, "true")
 
-	s.Do("PUT", "/v1/txn", fmt.Sprintf(
-		`[{"KV":{"Verb":"check-session","Key":"a","Session":%q}},{"KV":{"Verb":"delete","Key":"a"}}]`, holder)).Want(200)
+	const guarded = `[{"KV":{"Verb":"check-session","Key":"a","Session":%q}},{"KV":{"Verb":"delete","Key":"a"}}]`
+	s.Do("PUT", "/v1/txn", fmt.Sprintf(guarded, holder)).Want(200)
 	acquire("a", next, "true")
 }

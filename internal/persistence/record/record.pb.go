@@ -2797,8 +2797,8 @@ type AclToken struct {
 	Author string `protobuf:"bytes,11,opt,name=author,proto3" json:"author,omitempty"`
 	// signed_out is as in acl.Token.
 	SignedOut []int64 `protobuf:"varint,12,rep,packed,name=signed_out,json=signedOut,proto3" json:"signed_out,omitempty"`
-	// wall_deadline is the deadline in microseconds since 1970, by the leader's wall clock. It is 0 if
-	// the token never expires, or is from format 6. No entry's effect depends on it.
+	// wall_deadline is the deadline in microseconds since 1970, by the leader's wall clock. It is 0
+	// if the token never expires, or is from format 6. No entry's effect depends on it.
 	WallDeadline  int64 `protobuf:"varint,13,opt,name=wall_deadline,json=wallDeadline,proto3" json:"wall_deadline,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
