@@ -124,7 +124,7 @@ func TestRegistryRequests(t *testing.T) {
 		},
 		"deregister": {
 			call: only(func(ctx context.Context, c *client.Client) error { return c.DeregisterAll(ctx, "web") }),
-			sent: "DELETE /services/web",
+			sent: "DELETE /services/web?all=true",
 		},
 		"service": {
 			call: func(ctx context.Context, c *client.Client) (any, error) {

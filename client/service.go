@@ -21,7 +21,8 @@ type Service struct {
 	Name string
 	// ID identifies the instance within the service; "" = the name, or for KeepAlive the address
 	// and the port. An instance replaces any other with the same name and id.
-	ID      string
+	ID string
+	// Address is an IP address or a host name, without a port.
 	Address string
 	Port    int
 	Tags    []string
@@ -151,6 +152,9 @@ func (c *Client) deregister(ctx context.Context, name, id string, options ...Wri
 	}
 	req := &request{Method: http.MethodDelete, Path: path}
 	req.setID(id)
+	if id == "" {
+		req.set("all", "true")
+	}
 	return c.call(ctx, req.applyWrite(options), nil)
 }
 

@@ -1,6 +1,7 @@
 package native
 
 import (
+	"cmp"
 	"net/http"
 
 	"github.com/neogan74/konsul/api"
@@ -82,21 +83,22 @@ func instanceOf(r *api.Request) (name, id string, err error) {
 	return name, id, err
 }
 
-// deregister removes one instance, or all of them.
+// deregister removes one instance, or with the parameter all every instance.
 func (h serviceHandlers) deregister(r *api.Request) error {
-	name, err := serviceInPath(r)
-	if err != nil {
+	name, nameErr := serviceInPath(r)
+	id, idErr := instanceInQuery(r, "")
+	all, err := r.Query.Flag("all")
+	if err := cmp.Or(nameErr, idErr, err, noMore(r)); err != nil {
 		return err
 	}
-	id, err := instanceInQuery(r, "")
-	if err != nil {
-		return err
+	out := wire.Deregistered{Message: "service deregistered", Name: name, ID: id}
+	switch {
+	case all && id != "":
+		return apierror.BadRequest("parameters id and all exclude each other")
+	case all:
+		out.Deleted, out.ModifyIndex, err = h.registry.DeregisterAll(r.Context(), r.Caller(), name)
+	default:
+		out.Deleted, out.ModifyIndex, err = h.registry.Deregister(r.Context(), r.Caller(), name, id)
 	}
-	if err := noMore(r); err != nil {
-		return err
-	}
-	deleted, index, err := h.registry.Deregister(r.Context(), r.Caller(), name, id)
-	return respond(r, wire.Deregistered{
-		Message: "service deregistered", Name: name, ID: id, Deleted: deleted, ModifyIndex: index,
-	}, err)
+	return respond(r, out, err)
 }

@@ -107,7 +107,7 @@ func rotation(c *call) error {
 }
 
 func deregister(c *call) error {
-	if c.get("id") == "" { // the operation would deregister all instances
+	if c.get("id") == "" { // the operation would choose one
 		return apierror.BadRequest("the form names no instance: reload the page")
 	}
 	_, _, err := c.ui.svc.Registry.Deregister(c.Context(), c.writer(), c.get("name"), c.get("id"))

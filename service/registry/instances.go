@@ -15,6 +15,7 @@ import (
 	"github.com/neogan74/konsul/internal/registry"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/internal/seq"
+	"github.com/neogan74/konsul/service/apierror"
 	"github.com/neogan74/konsul/service/permission"
 	"github.com/neogan74/konsul/service/request"
 )
@@ -92,17 +93,52 @@ func withInstance(err error, name, id string) error {
 	return fmt.Errorf("%w: %q has no instance %q", err, name, id)
 }
 
-// Deregister removes an instance, or all instances of the service if id is empty. It returns their
-// number, without the expired ones among them, and the index of the entry. It needs write access to
-// the service. Error: registry.ErrServiceNotFound.
+// Deregister removes an instance. An empty id means the only instance of the service, and is
+// bad_request if there are several. It returns the number of removed instances, without the expired
+// ones, and the index of the entry. It needs write access to the service. Error:
+// registry.ErrServiceNotFound.
 func (r *Registry) Deregister(
 	ctx context.Context, c *request.Caller, name, id string,
+) (deleted, index uint64, err error) {
+	if id == "" {
+		return r.deregisterAtMost(ctx, c, name, 1, apierror.BadRequest("service %q has several instances, "+
+			"and none was removed: name one with id=ID, or remove all with all=true", name))
+	}
+	return r.deregister(ctx, c, &command.ServiceDelete{Name: name, Id: id})
+}
+
+// DeregisterAll is Deregister for all instances of a service.
+func (r *Registry) DeregisterAll(ctx context.Context, c *request.Caller, name string) (deleted, index uint64, _ error) {
+	return r.deregister(ctx, c, &command.ServiceDelete{Name: name})
+}
+
+func (r *Registry) deregister(
+	ctx context.Context, c *request.Caller, m *command.ServiceDelete,
+) (deleted, index uint64, err error) {
+	if err := request.Require(c, permission.OnService(m.Name, acl.Write)); err != nil {
+		return 0, 0, err
+	}
+	res, err := request.Apply(ctx, r.backend, c, m)
+	return res.GetCount(), res.GetIndex(), withInstance(err, m.Name, m.Id)
+}
+
+// deregisterAtMost removes the instances of a service, or returns tooMany if there are more than
+// limit. It counts hidden instances, too. An instance that registers after the count stays.
+func (r *Registry) deregisterAtMost(
+	ctx context.Context, c *request.Caller, name string, limit int, tooMany error,
 ) (deleted, index uint64, err error) {
 	if err := request.Require(c, permission.OnService(name, acl.Write)); err != nil {
 		return 0, 0, err
 	}
-	res, err := request.Apply(ctx, r.backend, c, &command.ServiceDelete{Name: name, Id: id})
-	return res.GetCount(), res.GetIndex(), withInstance(err, name, id)
+	state, err := request.LinearizableRegistry(ctx, r.backend, c)
+	if err != nil {
+		return 0, 0, err
+	}
+	if state.Service(name).Instances > limit {
+		return 0, 0, tooMany
+	}
+	res, err := request.ApplyDerived(ctx, r.backend, c, &command.ServiceDelete{Name: name, UpTo: max(state.Index(), 1)})
+	return res.GetCount(), res.GetIndex(), err
 }
 
 // Selection selects instances. The zero value selects all.

@@ -4,11 +4,8 @@ import (
 	"context"
 	"iter"
 
-	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/registry"
-	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/service/apierror"
-	"github.com/neogan74/konsul/service/permission"
 	"github.com/neogan74/konsul/service/request"
 )
 
@@ -42,22 +39,10 @@ func (v *View) Expired(name string) iter.Seq2[string, int64] {
 }
 
 // Dismiss deregisters a service whose instances have all expired, so that it is no longer reported
-// as down. Unlike Deregister, it never removes an instance that has returned in the meantime. It
-// needs write access to the service. Errors: registry.ErrServiceNotFound; bad_request, if the
-// service has an instance.
+// as down. It never removes an instance that has returned in the meantime. It needs write access to
+// the service. Errors: registry.ErrServiceNotFound; bad_request, if the service has an instance.
 func (r *Registry) Dismiss(ctx context.Context, c *request.Caller, name string) error {
-	if err := request.Require(c, permission.OnService(name, acl.Write)); err != nil {
-		return err
-	}
-	v, err := r.source.OpenNewest(ctx, c)
-	if err != nil {
-		return err
-	}
-	registered := v.Service(name).Instances > 0
-	v.Close()
-	if registered {
-		return apierror.BadRequest("service %q has an instance again, so there is nothing to dismiss", name)
-	}
-	_, err = request.Apply(ctx, r.backend, c, &command.ServiceDelete{Name: name, UpTo: max(v.Index(), 1)})
+	_, _, err := r.deregisterAtMost(ctx, c, name, 0,
+		apierror.BadRequest("service %q has an instance again, so there is nothing to dismiss", name))
 	return err
 }

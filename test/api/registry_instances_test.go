@@ -96,7 +96,7 @@ func TestSeveralInstances(t *testing.T) {
 		t.Fatalf("%s", a.Body)
 	}
 	s.Delete("/services/web?id=web-1").Want(404, "service_not_found")
-	if a := s.Delete("/services/web").Want(200); a.Uint("deleted") != 2 {
+	if a := s.Delete("/services/web?all=true").Want(200); a.Uint("deleted") != 2 {
 		t.Fatalf("%s", a.Body)
 	}
 	s.Get("/services/web").Want(404, "service_not_found")

@@ -37,7 +37,7 @@ func (c *client) useServices() {
 			&command.ServiceDelete{Name: name, Id: id}, request{method: http.MethodDelete, target: path + "?id=" + id},
 		}
 	default:
-		ch = change{&command.ServiceDelete{Name: name}, request{method: http.MethodDelete, target: path}}
+		ch = change{&command.ServiceDelete{Name: name}, request{method: http.MethodDelete, target: path + "?all=true"}}
 	}
 	c.write(c.anyNode(), ch, c.rand.IntN(3) == 0)
 }
