@@ -12,6 +12,7 @@ import (
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/service"
+	"github.com/neogan74/konsul/service/apierror"
 )
 
 const (
@@ -37,7 +38,11 @@ type call struct {
 func (u *Console) with(serve func(*call) error) func(*api.Request) error {
 	return func(r *api.Request) (err error) {
 		protect(r.Header())
-		c := &call{Request: r, ui: u, url: pageOf(r.HTTP()), params: r.HTTP().URL.Query(), stale: u.stale(r.HTTP())}
+		c := &call{Request: r, ui: u, url: pageOf(r.HTTP()), stale: u.stale(r.HTTP())}
+		c.params, err = url.ParseQuery(r.HTTP().URL.RawQuery)
+		if err != nil {
+			return apierror.BadRequest("the address of the page is malformed: %v; write ; as %%3B and %% as %%25", err)
+		}
 		if err := c.selectState(); err != nil {
 			return c.explainCompacted(err)
 		}
