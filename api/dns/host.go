@@ -2,7 +2,6 @@ package dns
 
 import (
 	"net/netip"
-	"regexp"
 	"strings"
 
 	wire "github.com/miekg/dns"
@@ -28,21 +27,14 @@ func (h host) recordType() uint16 {
 	return wire.TypeAAAA
 }
 
-// maxName is the length of the longest name. The library sends slightly longer ones, and clients
-// then reject the whole response, with the records of all other instances.
-const maxName = 253
-
-const labelPattern = `[A-Za-z0-9_]([A-Za-z0-9_-]*[A-Za-z0-9_])?`
-
-var hostPattern = regexp.MustCompile(`^` + labelPattern + `(\.` + labelPattern + `)*\.?$`)
-
-// hostOf returns the zero value if address is neither an IP address nor a host name.
+// hostOf returns the zero value if address is neither an IP address nor a host name. A record that
+// is older than registrystate.IsAddress may have white space around it.
 func hostOf(address string) host {
+	address = strings.TrimSpace(address)
 	if ip, err := netip.ParseAddr(address); err == nil {
 		return host{ip: ip.WithZone("").Unmap()}
 	}
-	fits := len(strings.TrimSuffix(address, ".")) <= maxName
-	if _, ok := wire.IsDomainName(address); ok && fits && hostPattern.MatchString(address) {
+	if registrystate.IsHostName(address) {
 		return host{name: wire.CanonicalName(address)}
 	}
 	return host{}
@@ -83,7 +75,7 @@ func addressOfNode(n *record.Node, qtype uint16) host {
 // labelOf returns the name of a node for the target of an SRV record; "" if it is no DNS name.
 func labelOf(n *record.Node) string {
 	// The limit leaves space for the datacenter and the domain.
-	if _, ok := wire.IsDomainName(n.Name); ok && hostPattern.MatchString(n.Name) && len(n.Name) < 128 {
+	if registrystate.IsHostName(n.Name) && len(n.Name) < 128 {
 		return strings.TrimSuffix(n.Name, ".")
 	}
 	return ""

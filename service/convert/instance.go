@@ -5,6 +5,7 @@
 package convert
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"time"
@@ -41,7 +42,7 @@ func ParseRegistration(name string, reg wire.Registration) (*record.Service, err
 		}
 		s.Checks = append(s.Checks, check)
 	}
-	return s, apierror.CheckID("id", s.Id)
+	return s, cmp.Or(apierror.CheckID("id", s.Id), CheckInstanceAddresses(s))
 }
 
 // InstanceFields is the inverse of ParseRegistration, without the id and the checks. Tags and Meta

@@ -46,10 +46,11 @@ func nodeOf(n transfer.ExportedNode) node {
 
 func (n *node) record(name string) (transfer.ExportedNode, error) {
 	checks, err := checkRecords(n.Checks)
-	return transfer.ExportedNode{Checks: checks, Node: &record.Node{
+	rec := &record.Node{
 		Name: name, Member: n.Member, Address: n.Address, Uuid: n.UUID,
 		Addresses: record.PairsOf(n.Addresses), Meta: record.PairsOf(n.Meta),
-	}}, err
+	}
+	return transfer.ExportedNode{Checks: checks, Node: rec}, cmp.Or(err, convert.CheckNodeAddresses(rec))
 }
 
 // namedInstance is a record of the section services. If the service has other instances than one
@@ -136,5 +137,5 @@ func (in *instance) record(name string) (*record.Service, error) {
 		s.Weights = &record.Weights{Passing: w.Passing, Warning: w.Warning}
 	}
 	s.Checks, err = checkRecords(in.Checks)
-	return s, err
+	return s, cmp.Or(err, convert.CheckInstanceAddresses(s)) // now with the tagged addresses
 }
