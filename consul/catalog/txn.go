@@ -4,6 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/consul/edit"
 	"github.com/neogan74/konsul/fsm/command"
@@ -71,6 +74,8 @@ type Txn struct {
 	backend *request.Backend
 	caller  *request.Caller
 	edit    *edit.Edit
+	// read has the stored records on which a condition depends.
+	read []*command.Expect
 }
 
 // Begin starts a transaction on the current state.
@@ -93,6 +98,11 @@ func (t *Txn) Commit(ctx context.Context, keys *command.Txn) (*command.Result, e
 		return nil, err
 	}
 	b := registry.BatchOf(t.edit.Changes())
+	for _, e := range t.read { // the batch expects only the records that it changes
+		if !slices.ContainsFunc(b.Expect, func(have *command.Expect) bool { return proto.Equal(have, e) }) {
+			b.Expect = append(b.Expect, e)
+		}
+	}
 	if len(keys.Compare)+len(keys.Then) > 0 {
 		b.Parts = append(b.Parts, &command.Part{Txn: keys})
 	}
@@ -132,7 +142,28 @@ func (t *Txn) Do(op *Op) (result *OpResult, failure string, err error) {
 	default:
 		result, failure, err = t.doOnCheck(op, n)
 	}
+	if result != nil && (op.Verb == "get" || op.Verb == "cas") {
+		t.dependOn(result)
+	}
 	return result, failure, editError(t.caller, err)
+}
+
+// dependOn makes Commit fail if a record that was stored at Begin has changed since.
+func (t *Txn) dependOn(r *OpResult) {
+	state := t.edit.Before()
+	e := &command.Expect{Node: r.node, Check: r.check}
+	switch {
+	case r.instance != nil:
+		e = &command.Expect{Service: r.instance.Name, Instance: r.instance.Id}
+		e.ModifyIndex = state.Instance(e.Service, e.Instance).GetModifyIndex()
+	case r.Kind == CheckRecord:
+		e.ModifyIndex = state.NodeCheck(r.node, r.check).GetModifyIndex()
+	default:
+		e.ModifyIndex = state.Node(r.node).GetModifyIndex()
+	}
+	if e.ModifyIndex != 0 {
+		t.read = append(t.read, e)
+	}
 }
 
 func (t *Txn) permissionFor(op *Op) permission.Permission {
@@ -154,7 +185,7 @@ func (op *Op) failure(subject string, exists bool, modifyIndex uint64) string {
 		return subject + " doesn't exist"
 	case op.Verb == "cas" && stale:
 		return fmt.Sprintf("failed to set %s, index is stale", subject)
-	case op.Verb == "delete-cas" && stale && exists:
+	case op.Verb == "delete-cas" && (stale || !exists):
 		return fmt.Sprintf("failed to delete %s, index is stale", subject)
 	case op.Verb != "get" && !op.Writes() && !op.deletes():
 		return fmt.Sprintf("unknown verb %q for %s", op.Verb, subject)

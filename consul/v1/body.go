@@ -2,16 +2,19 @@ package v1
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
+	"encoding/json/jsontext"
 	"fmt"
+	"reflect"
 	"strings"
 	"time"
 
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
-// fieldNames has Consul's spelling of field names by their lower-case form without underscores.
-// Clients write them in any case, and also as tagged_addresses.
+// fieldNames has Consul's spelling of field names by their foldedName. Clients write them in any
+// case, and also as tagged_addresses.
 var fieldNames = func() map[string]string {
 	known := map[string]string{}
 	const names = `
@@ -37,39 +40,85 @@ var fieldNames = func() map[string]string {
 	return known
 }()
 
-// freeForm are the fields whose own fields have names that clients choose.
-var freeForm = map[string]bool{
-	"Meta":            true,
-	"NodeMeta":        true,
-	"Config":          true,
-	"Header":          true,
-	"TaggedAddresses": true,
-	"AI":              true,
+// naming says which names in a value are those of Consul's fields.
+type naming int
+
+const (
+	allNames   naming = iota
+	innerNames        // clients choose those of the outermost object
+	noNames
+)
+
+// namingOf returns the naming of the value of a field.
+func namingOf(field string) naming {
+	switch field {
+	case "TaggedAddresses":
+		return innerNames
+	case "Meta", "NodeMeta", "Config", "Header", "AI":
+		return noNames
+	}
+	return allNames
 }
 
-// canonical returns v with the names of fields as Consul writes them.
-func canonical(v any, keepNames bool) any {
-	switch v := v.(type) {
-	case []any:
-		for i := range v {
-			v[i] = canonical(v[i], false)
-		}
-	case map[string]any:
-		out := make(map[string]any, len(v))
-		for name, value := range v {
-			if known := fieldNames[strings.ToLower(strings.ReplaceAll(name, "_", ""))]; known != "" && !keepNames {
-				name = known
-			}
-			if _, object := value.(map[string]any); !object || !freeForm[name] {
-				value = canonical(value, false)
-			} else if name == "TaggedAddresses" {
-				value = canonical(value, true)
-			}
-			out[name] = value
-		}
-		return out
+// readValue reads the next value, with the names of fields as Consul writes them.
+func readValue(d *jsontext.Decoder, names naming) (any, error) {
+	token, err := d.ReadToken()
+	if err != nil {
+		return nil, err
 	}
-	return v
+	switch token.Kind() {
+	case '{':
+		return readObject(d, names)
+	case '[':
+		list := []any{}
+		for d.PeekKind() != ']' {
+			element, err := readValue(d, names)
+			if err != nil {
+				return nil, err
+			}
+			list = append(list, element)
+		}
+		_, err := d.ReadToken()
+		return list, err
+	case '"':
+		return token.String(), nil
+	case '0':
+		return json.Number(token.String()), nil
+	case 'n':
+		return nil, nil
+	}
+	return token.Bool(), nil
+}
+
+// readObject reads the rest of an object. Some clients repeat a field in another spelling. It must
+// not have two values, because the lost one could be a check.
+func readObject(d *jsontext.Decoder, names naming) (map[string]any, error) {
+	members := map[string]any{}
+	for d.PeekKind() != '}' {
+		token, err := d.ReadToken()
+		if err != nil {
+			return nil, err
+		}
+		name, inner := token.String(), noNames
+		switch names {
+		case allNames:
+			name = cmp.Or(fieldNames[foldedName(name)], name)
+			inner = namingOf(name)
+		case innerNames:
+			inner = allNames
+		}
+		value, err := readValue(d, inner)
+		switch earlier := members[name]; {
+		case err != nil:
+			return nil, err
+		case isEmpty(earlier):
+			members[name] = value
+		case !isEmpty(value) && !reflect.DeepEqual(earlier, value):
+			return nil, fmt.Errorf("field %.100q has two values", name)
+		}
+	}
+	_, err := d.ReadToken()
+	return members, err
 }
 
 // decode reads the body of the request into v.
@@ -83,15 +132,16 @@ func (c *call) decode(subject string, limit int, v any) error {
 // decodeNamed decodes JSON whose fields have names in any of the forms that clients use. The
 // JSON must come from ReadJSON.
 func decodeNamed(body []byte, v any) error {
-	d := json.NewDecoder(bytes.NewReader(body))
-	d.UseNumber()
-	var parts any
-	err := d.Decode(&parts)
+	d := jsontext.NewDecoder(bytes.NewBuffer(body), jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
+	parts, err := readValue(d, allNames)
+	if err == nil {
+		err = checkFields(parts, reflect.TypeOf(v))
+	}
 	var named bytes.Buffer
 	if err == nil {
 		e := json.NewEncoder(&named)
 		e.SetEscapeHTML(false) // an escape takes six bytes for one, in each further copy
-		err = e.Encode(canonical(parts, false))
+		err = e.Encode(parts)
 	}
 	if err == nil {
 		err = json.Unmarshal(named.Bytes(), v)

@@ -13,7 +13,7 @@ import (
 	"github.com/neogan74/konsul/service/registry"
 )
 
-// selection has the parameters node-meta, near and tag.
+// selection has the parameters node-meta, near, tag and passing.
 type selection struct {
 	meta      []string // each "key:value"
 	instances registry.Selection
@@ -22,11 +22,15 @@ type selection struct {
 
 func (c *call) selection() selection {
 	tags := slices.DeleteFunc(c.query["tag"], func(tag string) bool { return tag == "" })
-	return selection{
+	s := selection{
 		meta:      c.query["node-meta"],
 		instances: registry.Selection{Tags: tags, FoldTags: true},
 		near:      c.query.Get("near"),
 	}
+	if enabled(c.query, "passing") {
+		s.instances.Worst = record.Status_PASSING
+	}
+	return s
 }
 
 // takesNode reports whether a node has all metadata that the request asks for.
@@ -40,7 +44,7 @@ func (s *selection) takesNode(n *record.Node) bool {
 	return true
 }
 
-// takes reports whether an instance has all tags and its node all metadata.
+// takes reports whether an instance has the status and all tags, and its node all metadata.
 func (s *selection) takes(in registrystate.Instance, n *record.Node) bool {
 	return s.instances.Matches(in) && s.takesNode(n)
 }
@@ -95,7 +99,8 @@ func (c *call) catalogNodes() error {
 // catalogServices is GET /v1/catalog/services: the tags of each service.
 func (c *call) catalogServices() error {
 	wanted := c.selection()
-	selects := len(wanted.meta)+len(wanted.instances.Tags) > 0 || c.query.Get("filter") != ""
+	selects := len(wanted.meta)+len(wanted.instances.Tags) > 0 || wanted.instances.Worst != 0 ||
+		c.query.Get("filter") != ""
 	return c.respondList(registrystate.Scope{Names: !selects}, func(v *catalogView, l *list) error {
 		l.asObject()
 		for name := range v.serviceNames() {
@@ -196,13 +201,14 @@ func (c *call) catalogNodeServices() error {
 // no such node.
 func (c *call) servicesOfNode(missing string, byID bool) error {
 	name := c.Param("node")
+	wanted := c.selection()
 	filter, err := c.filter()
 	if err != nil {
 		return err
 	}
 	return c.respond(registrystate.Scope{Node: name}, func(v *catalogView) error {
 		n := v.NodeNamed(name)
-		if n == nil {
+		if n == nil || !wanted.takesNode(complete(n)) {
 			c.Out = append(c.Out, missing...)
 			return nil
 		}

@@ -8,6 +8,7 @@ import (
 	"github.com/neogan74/konsul/consul/catalog"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/service/convert"
 	"github.com/neogan74/konsul/service/registry"
 )
 
@@ -33,7 +34,7 @@ func (b *nodeBody) validate() error {
 	if b.Node == "" || b.Address == "" {
 		return refuse("Must provide node and address")
 	}
-	return nil
+	return convert.CheckNodeAddresses(b.record())
 }
 
 // catalogCheck is a check in the body of catalog/register or of a transaction. A client runs it, so
@@ -85,22 +86,26 @@ type catalogRegistration struct {
 	Service        *registration
 	Check          *catalogCheck
 	Checks         []*catalogCheck
+	ModifyIndex    uint64 // unused, as in Consul
 }
 
 func (b *catalogRegistration) records() (reg catalog.Registration, err error) {
 	switch {
 	case !b.SkipNodeUpdate:
-		if err := b.validate(); err != nil {
-			return reg, err
-		}
-	case b.Node == "": // the address may come later, with the node's own registration
-		return reg, refuse("Must provide node")
+		err = b.validate()
+	case b.Node == "":
+		err = refuse("Must provide node")
+	default: // the address may come later, with the node's own registration
+		err = convert.CheckNodeAddresses(b.record())
+	}
+	if err != nil {
+		return reg, err
 	}
 	b.Meta = b.NodeMeta
 	reg.Node = b.record()
 	reg.KeepNode = b.SkipNodeUpdate
 	if b.Service != nil {
-		reg.Instance, err = b.Service.record()
+		reg.Instance, err = b.Service.catalogRecord()
 		if err != nil {
 			return reg, err
 		}
@@ -152,6 +157,7 @@ func (c serverCall) catalogDeregister() error {
 	var b struct {
 		tenancy
 		Datacenter, Node, ServiceID, CheckID string
+		Address                              string // unused, as in Consul
 	}
 	if err := c.decode("Deregistration", registry.MaxRegistrationBody, &b); err != nil {
 		return err

@@ -91,7 +91,7 @@ func (f *frontend) add(method, pattern string, p permission.Permission, serve fu
 		Method:     method,
 		Pattern:    pattern,
 		Permission: p,
-		Serve:      f.with(serve),
+		Serve:      f.with(api.Endpoint{Method: method, Pattern: pattern}, serve),
 		Denied:     f.denied(method, pattern),
 	})
 	return &f.routes[len(f.routes)-1]
@@ -149,5 +149,5 @@ func secretOf(r *http.Request) string {
 
 func wantsStale(r *api.Request) bool {
 	u := r.HTTP().URL
-	return strings.Contains(u.RawQuery, "stale") && u.Query().Has("stale")
+	return strings.Contains(u.RawQuery, "stale") && enabled(u.Query(), "stale")
 }

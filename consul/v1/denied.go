@@ -48,7 +48,7 @@ func (f *frontend) denied(method, pattern string) func(*api.Request, error) erro
 		return nil
 	}
 	return func(r *api.Request, refusal error) error {
-		return f.with(func(c *call) error {
+		return f.with(get(pattern), func(c *call) error {
 			status := http.StatusOK
 			body := body
 			switch {

@@ -105,7 +105,7 @@ func TestRequestsPassUnchanged(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		_, s, _ := startUpstreams(t, service.Config{})
 		agent := agentOf(t, s)
-		for _, target := range []string{"/v1/kv/a//b%2Fc?flags=1&x=%2f+;", "//v1//kv/a", "/v1/kv/%2E%2E/a", "/kv/%61"} {
+		for _, target := range []string{"/v1/kv/a//b%2Fc?flags=1&x=%2f+,", "//v1//kv/a", "/v1/kv/%2E%2E/a", "/kv/%61"} {
 			agent.Put(target, "v", "X-Konsul-Host", "forged", "Connection", "X-Hop", "X-Hop", "1", "Origin",
 				agent.URL).Want(200)
 			got := s.last.Load()

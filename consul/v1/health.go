@@ -11,9 +11,10 @@ import (
 // healthNode is GET /v1/health/node/{node}: the checks of a node and of its services.
 func (c *call) healthNode() error {
 	name := c.Param("node")
+	wanted := c.selection()
 	return c.respondList(registry.Scope{Node: name}, func(v *catalogView, l *list) error {
 		n := v.NodeNamed(name)
-		if n == nil {
+		if n == nil || !wanted.takesNode(complete(n)) {
 			return nil
 		}
 		if err := l.addChecks(n, nil, v.checksOf(n, 0), 0); err != nil {
@@ -87,14 +88,10 @@ func (c *call) healthChecks() error {
 // healthService is GET /v1/health/service/{name}: the instances of a service with their nodes and
 // all checks.
 func (c *call) healthService() error {
-	passing, err := c.flag("passing")
-	if err != nil {
+	if _, err := c.flag("passing"); err != nil {
 		return err
 	}
 	return c.respondInstances(func(v *catalogView, l *list, n *record.Node, in registry.Instance) error {
-		if passing && in.Status() != record.Status_PASSING {
-			return nil
-		}
 		element := c.frontend.appendNode(append(l.element[:0], `{"Node":`...), n)
 		element = c.frontend.appendService(append(element, `,"Service":`...), n, in.Service, catalogDefaults)
 		l.element = c.appendChecks(element, n, in, v.inheritedChecks(n, in))

@@ -133,7 +133,8 @@ func TestHostileRegistrations(t *testing.T) {
 	t.Parallel()
 	s, l := startConsul(t)
 	joinMember(t, l, false)
-	s.Put("/v1/agent/service/register", `{"Name":"web","a\"b":1,"Service\":\"db\",\"ID":"db"}`).Want(200)
+	s.Put("/v1/agent/service/register", `{"Name":"web","a\"b":1,"Service\":\"db\",\"ID":"db"}`).Want(400)
+	s.Put("/v1/agent/service/register", `{"Name":"web","a\"b":0,"Service\":\"db\",\"ID":""}`).Want(200)
 	got := decode[map[string]object](t, s, "/v1/agent/services")["web"]
 	if got["Service"] != "web" || got[`a"b`] != nil {
 		t.Errorf("%v", got)

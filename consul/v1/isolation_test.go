@@ -93,8 +93,12 @@ func TestStoredFieldsHaveTheTypesOfConsulsClient(t *testing.T) {
 			assert.Equal(t, 400, a.Status, "%s through door %d", field, door)
 		}
 	}
-	const lookalikes = `"Addre\u017f\u017f":"","Meta\u0000":"forged","Data\u212aenter":"forged",` +
-		`"Name\u017fpace":"default","AI":"forged","Kind":"kept"`
+	unknown := doors(`"Meta\u0000":"forged","Data\u212aenter":"forged"`)
+	for door, status := range []int{400, 400, 400, 200} { // an import drops the unknown fields of extra
+		unknown[door].Want(status)
+	}
+	require.NotContains(t, string(s.Get("/v1/health/service/web").Want(200).Body), "forged")
+	const lookalikes = `"Addre\u017f\u017f":"","Name\u017fpace":"default","AI":"forged","Kind":"kept"`
 	for _, a := range doors(lookalikes) {
 		a.Want(200)
 	}

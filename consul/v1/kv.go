@@ -237,7 +237,7 @@ func (c serverCall) kvPut() error {
 // kvDelete is DELETE /v1/kv/{key}. It responds with false if the key has another index than cas.
 func (c serverCall) kvDelete() error {
 	switch {
-	case c.has("recurse"):
+	case enabled(c.query, "recurse"):
 		return c.kvDeleteTree()
 	case len(c.Key) == 0:
 		return refuse("Missing key name")

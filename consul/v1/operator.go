@@ -59,7 +59,8 @@ func (c serverCall) raftConfiguration() error {
 	}{list, index})
 }
 
-// serverNamed returns the id of the member that the parameters id or address name.
+// serverNamed returns the id of the member that the parameters id and address name. One of them
+// may be missing.
 func (c serverCall) serverNamed() (string, error) {
 	id := c.query.Get("id")
 	addr := c.query.Get("address")
@@ -68,9 +69,9 @@ func (c serverCall) serverNamed() (string, error) {
 		return "", err
 	}
 	for _, m := range members {
-		hasID := id != "" && (m.ID == id || m.id() == id)
-		hasAddress := addr != "" && m.Address == addr
-		if hasID || hasAddress {
+		hasID := id == "" || m.ID == id || m.id() == id
+		hasAddress := addr == "" || m.Address == addr
+		if hasID && hasAddress {
 			return m.ID, nil
 		}
 	}
@@ -92,7 +93,7 @@ func (c serverCall) raftRemove() error {
 // raftTransfer is POST /v1/operator/raft/transfer-leader.
 func (c serverCall) raftTransfer() (err error) {
 	var to string
-	if c.query.Get("id") != "" {
+	if c.query.Get("id")+c.query.Get("address") != "" {
 		to, err = c.serverNamed()
 		if err != nil {
 			return err

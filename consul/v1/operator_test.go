@@ -91,7 +91,9 @@ func TestServersAreRemovedByIDAndByAddress(t *testing.T) {
 	ask(t, s, "DELETE", "/v1/operator/raft/peer?address=10.0.0.3:7000", "", 200, "")
 	ask(t, s, "POST", "/v1/operator/raft/transfer-leader", "", 200, `{"Success":true}`)
 	ask(t, s, "POST", "/v1/operator/raft/transfer-leader?id=b", "", 200, `{"Success":true}`)
-	if got := strings.Join(*calls, ", "); got != "remove b, remove c, transfer to , transfer to b" {
+	ask(t, s, "POST", "/v1/operator/raft/transfer-leader?address=10.0.0.1:7000", "", 200, `{"Success":true}`)
+	s.Post("/v1/operator/raft/transfer-leader?id=b&address=10.0.0.1:7000", "").Want(500)
+	if got := strings.Join(*calls, ", "); got != "remove b, remove c, transfer to , transfer to b, transfer to a" {
 		t.Error(got)
 	}
 	for _, target := range []string{"peer?id=x", "peer?address=10.0.0.9:1"} {

@@ -65,7 +65,16 @@ func (r *registration) record() (*record.Service, error) {
 	if r.Weights != (weights{}) {
 		s.Weights = &record.Weights{Passing: r.Weights.Passing, Warning: r.Weights.Warning}
 	}
-	return s, nil
+	return s, convert.CheckInstanceAddresses(s)
+}
+
+// catalogRecord is record for the catalog, which has the checks beside the service.
+func (r *registration) catalogRecord() (*record.Service, error) {
+	if len(r.Checks) > 0 {
+		return nil, refuse("Invalid service: the catalog runs no checks, and takes none inside Service; " +
+			"register the service at /v1/agent/service/register")
+	}
+	return r.record()
 }
 
 // checkBody is a check in the body of a registration with the agent.
@@ -101,6 +110,8 @@ func (b *checkBody) unsupported() error {
 			"use a check with TTL, HTTP, TCP or GRPC")
 	case b.TTL != 0 && b.HTTP+b.TCP+b.GRPC != "":
 		return refuse("Invalid check: TTL cannot be combined with HTTP, TCP or GRPC; register two checks")
+	case cmp.Or(b.HTTP, b.TCP, b.GRPC) != b.HTTP+b.TCP+b.GRPC: // Consul would run only the first
+		return refuse("Invalid check: HTTP, TCP and GRPC cannot be combined; register a check for each")
 	}
 	return b.requireDefault()
 }

@@ -47,7 +47,8 @@ func (c *call) requireOwnCatalog() error {
 	parameter := func(d division, name string) error { return d.check("query parameter", name, c.query.Get(name)) }
 	header := func(d division, name string) error { return d.check("header", name, c.HTTP().Header.Get(name)) }
 	return cmp.Or(
-		c.frontend.requireOwnDatacenter(cmp.Or(c.query.Get("dc"), c.query.Get("datacenter"))),
+		c.frontend.requireOwnDatacenter(c.query.Get("dc")),
+		c.frontend.requireOwnDatacenter(c.query.Get("datacenter")),
 		parameter(namespaces, "ns"),
 		header(namespaces, "X-Consul-Namespace"),
 		parameter(partitions, "partition"),

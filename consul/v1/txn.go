@@ -2,6 +2,8 @@ package v1
 
 import (
 	"encoding/json"
+	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
 	"fmt"
 	"net/http"
 	"slices"
@@ -54,20 +56,9 @@ func (c serverCall) txn() error {
 	if err := c.ReadJSON("Transaction", maxTxnBody); err != nil {
 		return err
 	}
-	var ops []txnOp
-	if err := json.Unmarshal(c.Body, &ops); err != nil {
-		return refuse("Failed to parse body: %v", err)
-	}
-	if len(ops) > maxTxnOps {
-		return api.Fail(http.StatusRequestEntityTooLarge, "too_large",
-			fmt.Sprintf("Transaction contains too many operations (%d > %d)", len(ops), maxTxnOps))
-	}
-	for _, op := range ops {
-		if op.KV != nil && len(op.KV.Value) > keys.MaxValueLen {
-			// Vault and OpenBao search for the words "is too large".
-			return apierror.New("too_large", "Value for key %.200q is too large (%d > %d bytes)",
-				op.KV.Key, len(op.KV.Value), keys.MaxValueLen)
-		}
+	ops, err := decodeTxn(c.Body)
+	if err != nil {
+		return err
 	}
 	if slices.ContainsFunc(ops, hasLargeResult) {
 		if err := c.Ticket().Take(admission.Planned, resultMemory); err != nil {
@@ -82,6 +73,30 @@ func (c serverCall) txn() error {
 	}
 	return refuse500("conflict: the data changed during all %d attempts; nothing was written: send the request again",
 		txnTries)
+}
+
+// decodeTxn refuses every field that it would drop, because that could be a condition.
+func decodeTxn(body []byte) (ops []txnOp, err error) {
+	strict := jsonv2.JoinOptions(jsonv2.RejectUnknownMembers(true), jsontext.AllowDuplicateNames(false))
+	if err := jsonv2.Unmarshal(body, &ops, json.DefaultOptionsV1(), strict); err != nil {
+		return nil, refuse("Failed to parse body: %.300v", err)
+	}
+	if len(ops) > maxTxnOps {
+		return nil, api.Fail(http.StatusRequestEntityTooLarge, "too_large",
+			fmt.Sprintf("Transaction contains too many operations (%d > %d)", len(ops), maxTxnOps))
+	}
+	for i, op := range ops {
+		kinds := []bool{op.KV != nil, given(op.Node), given(op.Service), given(op.Check)}
+		if first := slices.Index(kinds, true); first < 0 || slices.Contains(kinds[first+1:], true) {
+			return nil, refuse("Invalid operation %d: it must have one of KV, Node, Service and Check", i)
+		}
+		if op.KV != nil && len(op.KV.Value) > keys.MaxValueLen {
+			// Vault and OpenBao search for the words "is too large".
+			return nil, apierror.New("too_large", "Value for key %.200q is too large (%d > %d bytes)",
+				op.KV.Key, len(op.KV.Value), keys.MaxValueLen)
+		}
+	}
+	return ops, nil
 }
 
 func hasLargeResult(op txnOp) bool { return op.KV == nil || strings.HasPrefix(op.KV.Verb, "get") }
@@ -130,7 +145,7 @@ func (c serverCall) tryTxn(ops []txnOp) (done bool, err error) {
 	}
 	var res *kv.TxnResult
 	switch {
-	case p.edit != nil && p.edit.Writes():
+	case p.edit != nil && (p.writes || p.edit.Writes()):
 		res, err = p.edit.Commit(c.Context(), &p.txn)
 	case p.writes:
 		res, err = c.svc.KV.Txn(c.Context(), c.Caller(), &p.txn)

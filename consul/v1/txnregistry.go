@@ -19,16 +19,14 @@ type registryOp struct {
 	Check   catalogCheck
 }
 
-// decodeRegistryOp decodes operation i of a transaction, which is not about a key.
-func (f *frontend) decodeRegistryOp(i int, op txnOp) (*catalog.Op, error) {
+// decodeRegistryOp decodes an operation of a transaction that is not about a key.
+func (f *frontend) decodeRegistryOp(op txnOp) (*catalog.Op, error) {
 	raw, decode := op.Node, f.onNode
 	switch {
 	case given(op.Service):
 		raw, decode = op.Service, (*registryOp).onService
 	case given(op.Check):
 		raw, decode = op.Check, (*registryOp).onCheck
-	case !given(op.Node):
-		return nil, refuse("Invalid operation %d: it must have KV, Node, Service or Check", i)
 	}
 	var body registryOp
 	if err := decodeNamed(raw, &body); err != nil {
@@ -50,8 +48,8 @@ func (f *frontend) onNode(b *registryOp, op *catalog.Op) error {
 		nodeBody
 		ModifyIndex uint64
 	}
-	if err := json.Unmarshal(b.Node, &node); err != nil {
-		return refuse("Failed to parse body: %v", err)
+	if err := decodeNamed(b.Node, &node); err != nil {
+		return err
 	}
 	if err := cmp.Or(f.requireOwnDatacenter(node.Datacenter), node.requireDefault()); err != nil {
 		return err
@@ -75,7 +73,7 @@ func (b *registryOp) onService(op *catalog.Op) (err error) {
 	}
 	op.Instance = &record.Service{Name: b.Service.serviceName(), Id: b.Service.serviceID()}
 	if op.Writes() {
-		op.Instance, err = b.Service.record()
+		op.Instance, err = b.Service.catalogRecord()
 	}
 	return err
 }
@@ -123,7 +121,7 @@ func (c *call) appendRegistryResult(dst []byte, v service.View, r *catalog.OpRes
 
 // addRegistry checks an operation on the registry against the state and adds its changes.
 func (p *plan) addRegistry(f *frontend, i int, op txnOp) error {
-	decoded, err := f.decodeRegistryOp(i, op)
+	decoded, err := f.decodeRegistryOp(op)
 	if err != nil {
 		return err
 	}

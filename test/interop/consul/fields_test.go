@@ -189,6 +189,19 @@ func eachField(t *testing.T, of any, test func(t *testing.T, field, member strin
 	}
 }
 
+// merged returns an object with lists of members. The last of each name counts.
+func merged(t *testing.T, lists ...string) []byte {
+	t.Helper()
+	members := map[string]json.RawMessage{}
+	for _, list := range lists {
+		if err := json.Unmarshal([]byte("{"+list+"}"), &members); err != nil {
+			t.Fatal(err)
+		}
+	}
+	object, _ := json.Marshal(members) // raw JSON can be encoded
+	return object
+}
+
 // server is a node with a leader.
 type server struct {
 	*api.Client
@@ -275,7 +288,7 @@ func TestEveryFieldIsHonouredOrRefused(t *testing.T) {
 			path := "/v1/" + b.path
 			base := cmp.Or(lookUp(b.bases, field), b.base)
 			without := fmt.Sprintf(b.around, "{"+base+"}")
-			with := fmt.Sprintf(b.around, "{"+strings.TrimPrefix(base+","+member, ",")+"}")
+			with := fmt.Sprintf(b.around, merged(t, base, member))
 			before := s.stateAfter(t, path, without)
 			if has(alwaysRefused+b.refused, field) {
 				status, text := s.send(t, "PUT", path, with)
