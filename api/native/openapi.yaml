@@ -678,9 +678,11 @@ paths:
       operationId: deregisterService
       tags: [services]
       summary: Remove one instance or all instances
+      description: "`id` excludes `all`. Without either, a service with several instances is refused."
       x-permission: "services: write for the name"
       parameters:
-        - {name: id, in: query, schema: {type: string}, description: The instance. The default is all instances.}
+        - {name: id, in: query, schema: {type: string}, description: The instance. The default is the only one.}
+        - {name: all, in: query, schema: {type: boolean}, description: Remove all instances.}
         - $ref: "#/components/parameters/IdempotencyKey"
       responses:
         "200":
@@ -2595,7 +2597,7 @@ components:
       required: [address, port]
       properties: &registration
         id: {$ref: "#/components/schemas/Id"}
-        address: {type: string}
+        address: {type: string, description: An IP address or a host name.}
         port: {$ref: "#/components/schemas/Port"}
         tags: {$ref: "#/components/schemas/Tags"}
         meta: {$ref: "#/components/schemas/Meta"}
