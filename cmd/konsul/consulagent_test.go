@@ -31,6 +31,23 @@ func TestAHostAgentWarnsAboutExposedTokenFiles(t *testing.T) {
 	}
 }
 
+func TestClientCertificatesNeedAChoiceAboutPlainHTTP(t *testing.T) {
+	missing := filepath.Join(t.TempDir(), "missing.pem") // so the agent starts in no case
+	args := []string{
+		"host-agent", "--servers=127.0.0.1:0", "--https-addr=127.0.0.1:0",
+		"--tls-cert-file", missing, "--tls-key-file", missing, "--tls-client-ca-file", missing,
+	}
+	for flag, want := range map[string]string{
+		"--dns-addr=":             "does not protect plain HTTP",
+		"--http-addr=":            missing,
+		"--http-addr=127.0.0.1:0": missing,
+	} {
+		code, _, stderr := command(t, nil, append(args, flag)...)
+		assert.Equal(t, exitUsage, code, flag)
+		assert.Contains(t, stderr, want, flag)
+	}
+}
+
 func TestRootImportsAHostForTheOwnerOfTheDirectory(t *testing.T) {
 	needsRoot(t)
 	t.Parallel()
