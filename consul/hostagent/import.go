@@ -77,7 +77,7 @@ func checkImported(consulDir, dataDir string) error {
 		return errors.Is(err, fs.ErrNotExist)
 	}
 	if consulDir == "" || !isMissing(dataDir, fileName) ||
-		isMissing(consulDir, "services") && isMissing(consulDir, "checks") {
+		(isMissing(consulDir, "services") && isMissing(consulDir, "checks")) {
 		return nil
 	}
 	return fmt.Errorf("%[1]s may have registrations and maintenance of Consul's agent, which this host would lose: "+
