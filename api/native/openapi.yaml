@@ -1087,9 +1087,7 @@ paths:
               required: true
               schema: {$ref: "#/components/schemas/Index"}
             Content-Disposition: {description: The default name of the file., required: true, schema: {type: string}}
-          content:
-            application/octet-stream: {schema: {$ref: "#/components/schemas/Bytes"}}
-            multipart/mixed: {schema: {description: "The backup, and then its description in JSON."}}
+          content: {application/octet-stream: {schema: {$ref: "#/components/schemas/Bytes"}}}
         "410": {$ref: "#/components/responses/Gone"}
         default: {$ref: "#/components/responses/Failure"}
     put:
@@ -1104,9 +1102,7 @@ paths:
           schema: {type: boolean}
       requestBody:
         required: true
-        content:
-          application/octet-stream: {schema: {$ref: "#/components/schemas/Bytes"}}
-          multipart/mixed: {schema: {description: "A full backup, and then its increments."}}
+        content: {application/octet-stream: {schema: {$ref: "#/components/schemas/Bytes"}}}
       responses:
         "200": {$ref: "#/components/responses/Restored"}
         "409": {$ref: "#/components/responses/Conflict"}
