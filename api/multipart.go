@@ -30,7 +30,7 @@ func (r *Request) LongFiles(ctx context.Context) iter.Seq2[io.Reader, error] {
 		for parts := multipart.NewReader(body, boundary); ; {
 			part, err := parts.NextRawPart()
 			switch {
-			case err == io.EOF: //nolint:errorlint // a wrapped io.EOF means that the last boundary is missing
+			case err == io.EOF: // a wrapped io.EOF means that the last boundary is missing
 				return
 			case err != nil:
 				yield(nil, r.bodyError(err))
