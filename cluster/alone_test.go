@@ -67,8 +67,8 @@ func TestAFirstNodeWithoutItsDiskServesNothing(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				c, first := grown(t, tc.size, tc.options(t))
-				// The write is sent at once, and waits for the node's election. The outages vary, so
-				// that the start meets the calls of the others in different phases.
+				// The write is sent at once, and waits for the node's election. The outages vary,
+				// so that the start meets the calls of the others in different phases.
 				for _, outage := range []time.Duration{0, 1300, 7700, 20100} {
 					first.Stop()
 					first.Wipe()

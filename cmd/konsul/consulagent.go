@@ -54,6 +54,7 @@ type hostFlags struct {
 	https                       certs.Options
 	configDir                   string
 	tokenFile, defaultTokenFile string
+	withoutTokens               bool
 	leaveOnStop                 bool
 	scripts                     bool
 	isSet                       func(flag string) bool
@@ -98,6 +99,8 @@ func hostAgentCommand(p program, notify func()) *cobra.Command {
 		"file with the agent's token, which needs hosts: {NAME: write}, nodes: {NAME: write} or a node identity")
 	flags.StringVar(&f.defaultTokenFile, "default-token-file", "",
 		"file with the token for requests and definitions that have none")
+	flags.BoolVar(&f.withoutTokens, "without-tokens", false,
+		"let the API listen beyond loopback although the cluster requires no tokens")
 	f.secure.Register(flags)
 	flags.StringVar(&f.log.Level, "log-level", "info", "trace, debug, info, warn or error")
 	flags.StringVar(&f.log.Format, "log-format", "text", "text or json")
@@ -109,7 +112,7 @@ func hostAgentCommand(p program, notify func()) *cobra.Command {
 func (f *hostFlags) run(ctx context.Context, p program, output logOutput) error {
 	f.Logger = output.logger(f.log)
 	settings, err := f.settings()
-	if err := cmp.Or(f.complete(), f.completeListeners(), err); err != nil {
+	if err := cmp.Or(f.complete(), f.completeListeners(), f.checkExposure(), err); err != nil {
 		return &cli.ExitError{Code: exitUsage, Err: err}
 	}
 	f.Network.Addresses = net.InterfaceAddrs
@@ -227,6 +230,22 @@ func (f *hostFlags) complete() (err error) {
 		}
 	}
 	f.DataDir = cmp.Or(f.DataDir, "host-"+url.PathEscape(strings.ToLower(f.Name)))
+	return nil
+}
+
+// checkExposure refuses to open a cluster without tokens to other machines, unless the operator has
+// chosen that. The servers may be down, so the agent's own token is the sign that they require any.
+func (f *hostFlags) checkExposure() error {
+	if f.tokenFile != "" || f.withoutTokens {
+		return nil
+	}
+	for _, addr := range slices.Concat(f.httpAddrs, f.httpsAddrs) {
+		if host, _, _ := net.SplitHostPort(addr); !config.Loopback(host) {
+			return fmt.Errorf("other machines could read and delete everything through %s: "+
+				"require tokens on the servers and set --token-file, "+
+				"or set --without-tokens if you trust everything that reaches this address", addr)
+		}
+	}
 	return nil
 }
 

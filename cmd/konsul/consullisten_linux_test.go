@@ -69,7 +69,7 @@ func TestAHostAgentBesideAServer(t *testing.T) {
 		"--servers", server.url, "--node-name", "k1", "--advertise-addr", "192.0.2.1", "--config-dir", dir,
 		"--data-dir", data,
 		"--http-addr", "127.0.85.2:"+port+",127.0.85.3:"+port, "--http-addr", missing,
-		"--dns-addr", strings.Join(dnsAddrs, ","), "--dns-addr", missing,
+		"--dns-addr", strings.Join(dnsAddrs, ","), "--dns-addr", missing, "--without-tokens",
 		"--dns-recursors", startRecursor(t, "192.0.2.9"))
 	for _, line := range []string{"`consul watch`", "ports.https: use --https-addr", "no interface of this host"} {
 		agent.logs(line)
