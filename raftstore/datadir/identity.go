@@ -130,7 +130,7 @@ func (id *Identity) SetClusterID(clusterID string) error { return id.enter(clust
 func (id *Identity) Form(clusterID string, format uint32, alone time.Time) error {
 	first := clusterRecord{Format: format}
 	if !alone.IsZero() {
-		first.BeganAlone = alone.Unix()
+		first.BeganAlone = alone.Unix() //nolint:forbidigo // a date, which must survive a restart
 	}
 	return id.enter(clusterID, first)
 }
