@@ -42,9 +42,10 @@ func delayDeletedLocks(tx *entryTx, guards []*command.Compare, ops []*command.Op
 	var prefixes [][]byte
 	var held []deletedLock
 	for _, op := range ops {
-		if op.Kind == command.Op_DELETE_PREFIX {
+		switch op.Kind {
+		case command.Op_DELETE_PREFIX:
 			prefixes = append(prefixes, op.Key)
-		} else if op.Kind == command.Op_DELETE {
+		case command.Op_DELETE:
 			kv, _, err := readHead(tx, keys.KVKey(op.Key))
 			if err != nil {
 				return err
@@ -101,7 +102,8 @@ func (d *deletedLocks) delay(held []deletedLock, prefixes [][]byte) error {
 		return err
 	}
 	for _, l := range held {
-		if l.delay, err = d.delayOf(l.session); err != nil {
+		l.delay, err = d.delayOf(l.session)
+		if err != nil {
 			return err
 		}
 		if l.delay > 0 {
@@ -125,7 +127,8 @@ func (d *deletedLocks) delay(held []deletedLock, prefixes [][]byte) error {
 // delayOf returns the lock delay for the keys of a session; 0 if it deletes them itself.
 func (d *deletedLocks) delayOf(session string) (delay int64, err error) {
 	if d.holder.GetId() != session {
-		if d.holder, _, err = readSession(d.tx, session); err != nil {
+		d.holder, _, err = readSession(d.tx, session)
+		if err != nil {
 			return 0, err
 		}
 	}

@@ -82,7 +82,9 @@ func (f *FSM) TokenLimits() (limits []*command.TokenLimit) {
 		if endsSoon {
 			continue
 		}
-		if left := t.Left(now); left == 0 || t.WallDeadline.IsZero() {
+		left := min(t.Left(now), command.MaxTTL)
+		needsWallDeadline := t.WallDeadline.IsZero() && left >= command.MinTTL // no TTL is shorter
+		if left == 0 || needsWallDeadline {
 			limits = append(limits, &command.TokenLimit{Id: t.ID, Ttl: int64(left)})
 		}
 	}

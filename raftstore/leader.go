@@ -165,7 +165,8 @@ func (l *leadership) firstEntry() (err error) {
 	data := command.Empty()
 	if l.lacksFormat() && !l.logs.DiskFull() {
 		raise := Own("log format", &command.FormatRaise{Format: l.id.Format()})
-		if data, err = raise.encode(command.Type_TYPE_FORMAT_RAISE, 0); err != nil {
+		data, err = raise.encode(command.Type_TYPE_FORMAT_RAISE, 0)
+		if err != nil {
 			return err
 		}
 	}
