@@ -85,7 +85,7 @@ func TestAHostAgentBesideAServer(t *testing.T) {
 	define(`service { name = "db" } check { name = "far" alias_node = "b" }`)
 	code, _, stderr := command(t, nil, "host", "reload", "--http-addr", addrs[1])
 	assert.Zero(t, code)
-	assert.Contains(t, stderr, `check "far" of the node is omitted`)
+	assert.Contains(t, stderr, `check "far" stays critical`)
 	define(`service { prot = 1 }`)
 	code, _, stderr = command(t, nil, "host", "reload", "--http-addr", addrs[0])
 	assert.Equal(t, exitFailed, code)

@@ -147,7 +147,7 @@ func TestTheImportNamesWhatCannotMove(t *testing.T) {
 		for _, want := range []string{
 			"watches do not run", "the sidecar is omitted", `"db" is replaced`, `"other" is omitted`,
 			"4:1: the file is omitted",
-			`"of-web" stays critical`, `"of-node" of the node is omitted`, `"orphan" is omitted`,
+			`"of-web" stays critical`, `"of-node" stays critical`, `"orphan" is omitted`,
 			`"empty" stays critical`,
 			`"hourly" may deregister`, `"slow" may deregister`,
 		} {

@@ -26,10 +26,9 @@ func TestAReloadNeedsWriteAccessToTheHost(t *testing.T) {
 	})
 }
 
-func TestADefinitionThatCannotBeServedAffectsOnlyItsInstance(t *testing.T) {
+func TestADefinitionThatCannotBeServedAffectsOnlyWhatDependsOnIt(t *testing.T) {
 	const (
-		others = `service { name = "db" port = 1 } service { name = "db" port = 2 } check { name = "far" ` +
-			`alias_node = "b" }`
+		others = `service { name = "db" port = 1 } service { name = "db" port = 2 }`
 		alias  = `service { name = "web" check { alias_service = "db" status = "passing" } }`
 		metric = "konsul_host_definition_problems"
 	)
@@ -39,9 +38,12 @@ func TestADefinitionThatCannotBeServedAffectsOnlyItsInstance(t *testing.T) {
 		assert.Equal(t, 2, f.entries("db")[0].Service.Port)
 		assert.Empty(t, f.passing("web"))
 		h.Put("/v1/agent/check/pass/service:web", "").Want(500)
-		assert.Contains(t, f.check("a", "konsul:definitions").Output, `check "far" of the node is omitted`)
 		assert.Contains(t, h.logged(), "stays critical")
-		assert.Equal(t, "3", h.metric(metric))
+		assert.Equal(t, "2", h.metric(metric))
+
+		h.define(others+` check { name = "far" alias_node = "b" }`).put("reload", "")
+		assert.Contains(t, f.check("a", "konsul:definitions").Output, `check "far" stays critical`)
+		assert.Empty(t, f.passing("db"), "it depends on the checks of its node")
 
 		h.define("\n"+alias).put("reload", "")
 		for _, id := range []string{"service:web", "konsul:definitions"} {
@@ -56,5 +58,13 @@ func TestADefinitionThatCannotBeServedAffectsOnlyItsInstance(t *testing.T) {
 		assert.Equal(t, "a/web", f.passing("web"))
 		assert.Zero(t, f.check("a", "konsul:definitions"))
 		assert.Equal(t, "0", h.metric(metric))
+	})
+}
+
+func TestAnAgentNeedsAnAddressThatDNSCanServe(t *testing.T) {
+	run(t, options{}, func(t *testing.T, f *fleet) {
+		h := f.newHost("a")
+		h.cfg.Address += "\r"
+		assert.ErrorContains(t, h.tryStart(), "neither an IP address nor a host name")
 	})
 }

@@ -10,9 +10,9 @@ import (
 	"github.com/neogan74/konsul/service/registry"
 )
 
-// This file decides what becomes of the parts of Consul's files that Konsul cannot serve. They must
-// not affect the other services of the host, and an instance must not look healthy because one of
-// its checks is missing.
+// This file decides what becomes of the parts of Consul's files that Konsul cannot serve. A service
+// must not affect the others of the host, and an instance must not look healthy because one of its
+// checks, or one of its node, is missing.
 
 const (
 	// problemsCheck is the id of the node's check that lists Definitions.Problems.
@@ -30,8 +30,8 @@ func (l *loader) report(at conffile.Place, format string, args ...any) string {
 }
 
 // resolveCheckIDs returns checks with unique ids. As in Consul, the last check with an id gets it.
-// Consul then drops the check of another instance, which would look healthy without it. Here that
-// check stays, with a derived id.
+// Consul then drops the check of another instance or of the node, and instances would look healthy
+// without it. Here that check stays, with a derived id.
 func (l *loader) resolveCheckIDs(all []*definedCheck) (kept []*definedCheck) {
 	byID := map[string]*definedCheck{}
 	byKey := map[checkKey]*definedCheck{}
@@ -43,12 +43,12 @@ func (l *loader) resolveCheckIDs(all []*definedCheck) (kept []*definedCheck) {
 		id := c.key.id
 		switch last := byID[id]; {
 		case last == c:
-		case byKey[c.key] != c, c.key.instance == "":
+		case byKey[c.key] != c:
 			l.report(c.at, "check %.100q is replaced: %s has the same id", id, last.at)
 			continue
 		default:
 			for byID[c.key.id] != nil {
-				c.key.id += ":" + c.key.instance
+				c.key.id += ":" + cmp.Or(c.key.instance, "node")
 			}
 			byID[c.key.id] = c
 			l.report(c.at, "check %.100q is renamed to %.100q: %s has the same id", id, c.key.id, last.at)
@@ -58,22 +58,19 @@ func (l *loader) resolveCheckIDs(all []*definedCheck) (kept []*definedCheck) {
 	return kept
 }
 
-// addCheck adds a check to its instance or to the node. An instance gets a critical check in place
-// of one that cannot run. The node does not, because that would take all instances out of
-// discovery.
+// addCheck adds a check to its instance or to the node. A critical check takes the place of one
+// that cannot run.
 func (l *loader) addCheck(c *definedCheck) {
-	s := l.services[c.key.instance]
-	switch {
-	case s == nil && c.refusal != nil:
-		l.report(c.at, "check %.100q of the node is omitted: %v", c.key.id, c.refusal)
-	case s == nil:
-		l.NodeChecks = append(l.NodeChecks, c.check)
-	case c.refusal != nil:
+	check := c.check
+	if c.refusal != nil {
 		problem := l.report(c.at, "check %.100q stays critical: %v", c.key.id, c.refusal)
-		s.Checks = append(s.Checks, fixedCheck(c.key.id, "Check that cannot run", record.Status_CRITICAL, problem))
-	default:
-		c.check.Id = c.key.id
-		s.Checks = append(s.Checks, c.check)
+		check = fixedCheck(c.key.id, "Check that cannot run", record.Status_CRITICAL, problem)
+	}
+	check.Id = c.key.id
+	if s := l.services[c.key.instance]; s != nil {
+		s.Checks = append(s.Checks, check)
+	} else {
+		l.NodeChecks = append(l.NodeChecks, check)
 	}
 }
 

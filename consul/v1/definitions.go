@@ -15,6 +15,7 @@ import (
 
 	"github.com/neogan74/konsul/consul/internal/conffile"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/spelling"
 	"github.com/neogan74/konsul/service/convert"
 	"github.com/neogan74/konsul/service/registry"
 )
@@ -207,6 +208,8 @@ func (l *loader) file(name string, src []byte) error {
 				return err
 			}
 			l.topLevel = append(l.topLevel, checks...)
+		case resemblesDefinition(m.Key):
+			return m.Errorf("unknown key %q: write service, services, check or checks", m.Key)
 		default:
 			if !ignored[m.Key] {
 				l.Ignored = append(l.Ignored, name+": "+m.Key)
@@ -222,6 +225,14 @@ func (l *loader) file(name string, src []byte) error {
 		}
 	}
 	return nil
+}
+
+// resemblesDefinition reports whether a top-level key is probably misspelt. No setting of Consul is
+// so similar, and an instance would be healthy without an ignored check.
+func resemblesDefinition(key string) bool {
+	return slices.ContainsFunc([]string{"service", "services", "check", "checks"}, func(known string) bool {
+		return len(key) <= len(known)+1 && spelling.Distance(strings.ToLower(key), known) == 1
+	})
 }
 
 // shape is conffile.Shape. It notes the unused keys.

@@ -177,6 +177,12 @@ func TestDefinitionErrors(t *testing.T) {
 	}
 }
 
+func TestAMisspeltCheckIsNotTakenForASetting(t *testing.T) {
+	inDirectory(t, "a.hcl", `server = false chekc { name = "disk" ttl = "1s" }`)
+	_, err := v1.LoadDefinitions(".", false)
+	require.ErrorContains(t, err, `a.hcl:1: unknown key "chekc"`)
+}
+
 func TestDefinitionProblems(t *testing.T) {
 	const first = "first(service:first TTL)"
 	for _, tt := range []struct{ text, served, problem string }{
@@ -184,10 +190,10 @@ func TestDefinitionProblems(t *testing.T) {
 			first + " a(service:a:1 PASSIVE, service:a:2 TTL)", `x.hcl:1: check "service:a:1" stays critical: `},
 		{`check { id = "c" service_id = "first" args = ["a"] docker_container_id = "d" }`,
 			"first(service:first TTL, c PASSIVE)", `"docker_container_id" is not supported`},
-		{`check { id = "c" alias_node = "n" }`, first, `check "c" of the node is omitted`},
+		{`check { id = "c" alias_node = "n" }`, first + " node(c PASSIVE)", `check "c" stays critical`},
 		{
-			`check { id = "c" http = "http://u:secret@h:x/?secret" interval = "1s" }`, first,
-			`check "c" of the node is omitted`,
+			`check { id = "c" http = "http://u:secret@h:x/?secret" interval = "1s" }`, first + " node(c PASSIVE)",
+			`check "c" stays critical`,
 		},
 		{
 			`service { name = "a/b" } check { id = "c" service_id = "a/b" ttl = "1s" }`, first,
@@ -205,7 +211,10 @@ func TestDefinitionProblems(t *testing.T) {
 		},
 		{`service { name = "b" check { id = "service:first" ttl = "1s" } }`,
 			"first(service:first:first TTL) b(service:first TTL)", `is renamed to "service:first:first"`},
-		{strings.Repeat(`check { id = "c" udp = "h:1" } `, 5000), first, `check "c" is replaced`},
+		{`check { id = "c" ttl = "1s" } check { id = "c" service_id = "first" ttl = "1s" }`,
+			"first(service:first TTL, c TTL) node(c:node TTL)", `is renamed to "c:node"`},
+		{`service { name = "a" address = "10.0.0.1 " }`, first, `service "a" is omitted: address "10.0.0.1 " is`},
+		{strings.Repeat(`check { id = "c" udp = "h:1" } `, 5000), first + " node(c PASSIVE)", `check "c" is replaced`},
 	} {
 		inDirectory(t, "a.hcl", `service { name = "first" check { ttl = "1s" } }`, "x.hcl", tt.text)
 		d, err := v1.LoadDefinitions(".", false)
@@ -219,12 +228,17 @@ func TestDefinitionProblems(t *testing.T) {
 			}
 			served = append(served, in.Name+"("+strings.Join(checks, ", ")+")")
 		}
+		last := len(d.NodeChecks) - 1 // it lists the problems
+		for _, c := range d.NodeChecks[:last] {
+			require.Equal(t, record.Status_CRITICAL, c.Status)
+			served = append(served, "node("+c.Id+" "+c.Kind.String()+")")
+		}
 		require.Equal(t, tt.served, strings.Join(served, " "), d.Problems[0])
-		require.Len(t, d.NodeChecks, 1)
-		require.Contains(t, d.NodeChecks[0].Output, tt.problem)
-		require.NotContains(t, d.NodeChecks[0].Output, "secret")
-		require.NoError(t,
-			command.Validate(command.Type_TYPE_CHECK_SET, &command.CheckSet{Node: "n", Check: d.NodeChecks[0]}))
+		require.Contains(t, d.NodeChecks[last].Output, tt.problem)
+		for _, c := range d.NodeChecks {
+			require.NotContains(t, c.Output, "secret")
+			require.NoError(t, command.Validate(command.Type_TYPE_CHECK_SET, &command.CheckSet{Node: "n", Check: c}))
+		}
 	}
 }
 
