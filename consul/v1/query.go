@@ -72,7 +72,7 @@ func parseQuery(e api.Endpoint, raw string) (url.Values, error) {
 	for _, name := range slices.Sorted(maps.Keys(query)) {
 		values := query[name]
 		differ := slices.ContainsFunc(values, func(v string) bool { return v != values[0] })
-		if differ && (slices.Contains(singleValued, name) || name == "tag" && e.Method != http.MethodGet) {
+		if differ && (slices.Contains(singleValued, name) || (name == "tag" && e.Method != http.MethodGet)) {
 			return nil, refuse("Invalid query parameter: %q has several values; send one", name)
 		}
 		if isDropped(e, name, values) {

@@ -148,6 +148,8 @@ var samples = map[string]string{
 	"AI":                                                            `{"Role":"x"}`,
 	"map[string]api.ServiceAddress":                                 `{"wan":{"Address":"x"}}`,
 	"CatalogRegistration.Service":                                   `{"Service":"web"}`,
+	"CatalogRegistration.Check":                                     `{"Name":"c"}`,
+	"CatalogRegistration.Checks":                                    `[{"Name":"c"}]`,
 	"SessionEntry.Node":                                             `"n"`,
 	"SessionEntry.Checks NodeChecks":                                `["serfHealth"]`,
 	"ServiceChecks":                                                 `[{"ID":"service:x"}]`,

@@ -261,6 +261,8 @@ func callServices(c *checkedClient) {
 		{"tcp":"10.0.0.1:80","status":"passing"}]}`)
 	c.do(200, "PUT /services/web", `{"address":"10.0.0.2","port":80}`)
 	c.do(200, "DELETE /services/web?id=web", "")
+	c.do(200, "PUT /services/old", `{"address":"127.0.0.1","port":1}`)
+	c.do(200, "DELETE /services/old?all=true", "")
 	one("put", "put", "delete")
 	all("put", "put", "delete")
 	c.do(200, "PUT /services/web/heartbeat?id=web/1", "")
