@@ -32,7 +32,9 @@ import (
 // because until its exec the child would keep the ports that another test has just released.
 func TestANodeLeavesItsProcessUnchanged(t *testing.T) {
 	env := []string{"KONSUL_TEST_HOST=1", "GOMAXPROCS=3", "TMPDIR=" + os.TempDir(), "GOCOVERDIR=" + os.TempDir()}
-	env = append(env, "KONSUL_AUTHOR=") // testkit sets it
+	// testkit sets these.
+	env = append(env, "KONSUL_AUTHOR=", "KONSUL_HTTP_ADDR=127.0.0.1:0", "NO_PROXY=*", "no_proxy=*",
+		"AWS_ENDPOINT_URL=http://127.0.0.1:0", "AWS_ACCESS_KEY_ID=none", "AWS_SECRET_ACCESS_KEY=none")
 	if os.Getenv("KONSUL_TEST_HOST") == "" {
 		child := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$")
 		child.Env = env
