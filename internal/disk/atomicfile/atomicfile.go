@@ -10,6 +10,7 @@ import (
 	"os"
 	"path"
 	"strings"
+	"syscall"
 )
 
 const (
@@ -28,14 +29,37 @@ type File struct {
 	committed bool
 }
 
+// maxTries bounds how often Create starts again because a Sweep has taken its file.
+const maxTries = 100
+
+var errSwept = errors.New("another process removes the new files")
+
 // Create creates a file that only its owner can access, in the top directory of root.
-func Create(root *os.Root) (*File, error) {
+func Create(root *os.Root) (f *File, err error) {
+	for range maxTries {
+		f, err = create(root)
+		if !errors.Is(err, errSwept) {
+			break
+		}
+	}
+	return f, err
+}
+
+// create returns errSwept if a Sweep has found the file before it was locked.
+func create(root *os.Root) (*File, error) {
 	name := prefix + rand.Text() + suffix
 	f, err := root.OpenFile(name, os.O_CREATE|os.O_EXCL|os.O_RDWR, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("creating a file in %s: %w", root.Name(), err)
 	}
-	if err := lock(f); err != nil { // shows Sweep that the file is being written
+	err = lock(f) // shows Sweep that the file is being written
+	if err == nil {
+		_, err = root.Lstat(name)
+	}
+	if errors.Is(err, syscall.EWOULDBLOCK) || errors.Is(err, fs.ErrNotExist) {
+		return nil, errors.Join(fmt.Errorf("creating a file in %s: %w", root.Name(), errSwept), f.Close())
+	}
+	if err != nil {
 		return nil, errors.Join(fmt.Errorf("locking %s: %w", name, err), f.Close(), root.Remove(name))
 	}
 	return &File{File: f, root: root, hidden: name}, nil
@@ -96,7 +120,11 @@ func Sweep(root *os.Root) (removed []string, err error) {
 	}
 	for _, e := range entries {
 		name := e.Name()
-		if !e.Type().IsRegular() || !Hidden(name) || !strings.HasSuffix(name, suffix) || !abandoned(root, name) {
+		if !e.Type().IsRegular() || !Hidden(name) || !strings.HasSuffix(name, suffix) {
+			continue
+		}
+		release, abandoned := claim(root, name)
+		if !abandoned {
 			continue
 		}
 		switch gone := root.Remove(name); {
@@ -105,15 +133,7 @@ func Sweep(root *os.Root) (removed []string, err error) {
 		case !errors.Is(gone, fs.ErrNotExist):
 			err = errors.Join(err, gone)
 		}
+		release()
 	}
 	return removed, err
-}
-
-func abandoned(root *os.Root, name string) bool {
-	f, err := root.Open(name)
-	if err != nil {
-		return false
-	}
-	defer f.Close()
-	return lock(f) == nil
 }

@@ -6,5 +6,7 @@ import "os"
 // lock does on other systems.
 func lock(*os.File) error { return nil }
 
+func claim(*os.Root, string) (release func(), abandoned bool) { return func() {}, true }
+
 // On Windows the name becomes durable with the file.
 func syncDir(*os.Root, string) error { return nil }
