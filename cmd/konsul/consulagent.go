@@ -252,11 +252,11 @@ func (f *hostFlags) checkExposure() error {
 // settings reads the token files and the definition files.
 func (f *hostFlags) settings() (s hostagent.Settings, err error) {
 	s.AgentFile, s.DefaultFile = f.tokenFile, f.defaultTokenFile
-	s.Tokens.Agent, err = f.readToken("--token-file", f.tokenFile)
+	s.Tokens.Agent, err = readToken("--token-file", f.tokenFile)
 	if err != nil {
 		return s, err
 	}
-	s.Tokens.Default, err = f.readToken("--default-token-file", f.defaultTokenFile)
+	s.Tokens.Default, err = readToken("--default-token-file", f.defaultTokenFile)
 	if err != nil {
 		return s, err
 	}
@@ -283,7 +283,7 @@ func (f *hostFlags) satisfiesHint(hint string) bool {
 }
 
 // readToken returns the secret in the file of a flag; "" if the flag is not set.
-func (f *hostFlags) readToken(flag, path string) (string, error) {
+func readToken(flag, path string) (string, error) {
 	if path == "" {
 		return "", nil
 	}
@@ -292,7 +292,7 @@ func (f *hostFlags) readToken(flag, path string) (string, error) {
 		return "", secretfile.Explain(err)
 	}
 	if err := secretfile.Check(path); err != nil {
-		f.Logger.Warn("other users can read or change a token file", "flag", flag, "error", err)
+		return "", fmt.Errorf("%s: %w", flag, err)
 	}
 	return secret, nil
 }

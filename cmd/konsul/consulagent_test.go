@@ -5,29 +5,34 @@ package main
 import (
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 
-	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/internal/testkit"
 )
 
-func TestAHostAgentWarnsAboutExposedTokenFiles(t *testing.T) {
+func TestAHostAgentRefusesExposedTokenFiles(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "token")
 	require.NoError(t, os.WriteFile(path, []byte("s3cr3t"), 0o600))
-	for mode, warnings := range map[os.FileMode]int{0o600: 0, 0o640: 0, 0o644: 2} {
+	for _, mode := range []os.FileMode{0o600, 0o640} {
 		require.NoError(t, os.Chmod(path, mode))
-		var log strings.Builder
-		f := hostFlags{tokenFile: path, defaultTokenFile: path}
-		f.Logger = hclog.New(&hclog.LoggerOptions{Output: &log})
-		settings, err := f.settings()
+		settings, err := (&hostFlags{tokenFile: path, defaultTokenFile: path}).settings()
 		require.NoError(t, err)
 		assert.Equal(t, "s3cr3t", settings.Tokens.Agent)
-		assert.Equal(t, warnings, strings.Count(log.String(), "chmod 600"), mode)
-		assert.NotContains(t, log.String(), "s3cr3t")
+		assert.Equal(t, "s3cr3t", settings.Tokens.Default)
+	}
+	for _, mode := range []os.FileMode{0o644, 0o660} {
+		require.NoError(t, os.Chmod(path, mode))
+		for flag, f := range map[string]*hostFlags{
+			"--token-file":         {tokenFile: path},
+			"--default-token-file": {defaultTokenFile: path},
+		} {
+			_, err := f.settings()
+			require.ErrorContains(t, err, flag+": other users can use the secret in "+path)
+			assert.NotContains(t, err.Error(), "s3cr3t")
+		}
 	}
 }
 
