@@ -132,8 +132,7 @@ func TestExportAndImportKeepEveryFieldOfTheRegistry(t *testing.T) {
 func TestImportMovesTheInstancesOfUnknownMembersToThisNode(t *testing.T) {
 	t.Parallel()
 	s := startMember(t, service.Config{})
-	imported := s.Post("/import", `{"nodes":{"old1":{"member":true,
-		"checks":[{"id":"disk","passive":true,"status":"critical"}]}},
+	imported := s.Post("/import", `{"nodes":{"old1":{"member":true}},
 		"services":{"web":{"instances":[
 		{"address":"10.0.0.7","port":1,"node":"old1","inherits_address":true},
 		{"id":"web@2","local_id":"web","address":"10.0.0.8","port":1,
@@ -141,9 +140,24 @@ func TestImportMovesTheInstancesOfUnknownMembersToThisNode(t *testing.T) {
 	require.Equal(t, "10.0.0.7", s.Get("/v1/agent/service/web").Want(200).String("Address"))
 	require.Equal(t, "10.0.0.8", s.Get("/v1/agent/service/web@2").Want(200).String("Address"))
 	require.EqualValues(t, 1, imported.Uint("skipped"))
-	require.NotContains(t, s.Get("/v1/agent/checks").Object(), "disk", "the check of another machine")
 	require.NotContains(t, string(s.Get("/v1/catalog/nodes").Body), "old1")
 	s.Post("/import", `{"services":{},"nodes":{}}`).Want(400, "bad_request")
+}
+
+func TestImportRefusesTheChecksOfAnUnknownMember(t *testing.T) {
+	t.Parallel()
+	s := startMember(t, service.Config{})
+	const file = `{"nodes":{"old1":{"member":true,"checks":[{"id":"disk","passive":true,"status":"critical"}]}},
+		"services":{"web":{"instances":[{"address":"10.0.0.7","port":1,"node":"old1"}]}}}`
+	for _, query := range []string{"", "?dry_run=true", "?on_conflict=skip"} {
+		require.Contains(t, string(s.Post("/import"+query, file).Want(400, "bad_request").Body), "old1")
+	}
+	require.NotContains(t, s.Get("/v1/agent/checks").Object(), "disk", "the check of another machine")
+	require.NotContains(t, s.Get("/v1/catalog/services").Object(), "web", "it would look healthy")
+
+	s.Post("/import?prefix=app/", file).Want(200)
+	s.Post("/import", strings.ReplaceAll(file, "old1", "one")).Want(200)
+	require.Contains(t, s.Get("/v1/agent/checks").Object(), "disk")
 }
 
 func TestExportAndImportOfChecksNeedPermissions(t *testing.T) {

@@ -19,8 +19,8 @@ import (
 )
 
 // Node imports a node and its checks. The record of a member is never changed. The checks of a
-// member go to the node with the same name. Without one they are skipped: on another node, a check
-// such as a maintenance would make the wrong instances unhealthy.
+// member go to the node with the same name. Without one they are refused: on another node, a check
+// such as a maintenance would make the wrong instances unhealthy, and without it they look healthy.
 func (im *Importer) Node(n ExportedNode) error {
 	n.Id = n.Name
 	if record.NamesShared(n.Name) {
@@ -48,6 +48,9 @@ func (im *Importer) Node(n ExportedNode) error {
 		n.Id = have.Id
 	case n.Member && keys.SameName(n.Name, im.thisNode().Name): // it has not registered itself yet
 		n.Id = im.thisNode().Id
+	case n.Member && len(n.Checks) > 0:
+		return apierror.BadRequest(`the document has checks of the member %q, but no node here has that name: `+
+			`rename it in the document, or remove it from "nodes"`, n.Name)
 	case n.Member:
 		im.result.Skipped++
 		return nil
