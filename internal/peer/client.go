@@ -4,6 +4,7 @@ package peer
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"slices"
@@ -38,8 +39,8 @@ func NewClient(d *Dialer) *Client {
 
 // Call runs method on node id at addr. If the other node responds with an error, it is an *Error.
 // Without a response the error is ErrNotSent (certainly not executed) or ErrInterrupted (unknown).
-// The deadline of ctx is sent with the request. Another node at addr never gets the request: the
-// error is ErrNotSent and ErrWrongNode.
+// The other node does not start the request after the deadline of ctx. Another node at addr never
+// gets the request: the error is ErrNotSent and ErrWrongNode.
 func (c *Client) Call(ctx context.Context, id, addr string, method uint16, body []byte) ([]byte, error) {
 	if len(body) > MaxBody {
 		return nil, fmt.Errorf("%w: %w: %d bytes", ErrNotSent, ErrTooLarge, len(body))
@@ -48,11 +49,16 @@ func (c *Client) Call(ctx context.Context, id, addr string, method uint16, body 
 	if err != nil {
 		return nil, err
 	}
-	conn, err := l.connection(ctx, c.dialer)
-	if err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrNotSent, err)
+	for repeated := false; ; repeated = true {
+		conn, err := l.connection(ctx, c.dialer)
+		if err != nil {
+			return nil, fmt.Errorf("%w: %w", ErrNotSent, err)
+		}
+		response, err := conn.call(ctx, method, body)
+		if repeated || !errors.Is(err, errSkewed) {
+			return response, err
+		}
 	}
-	return conn.call(ctx, method, body)
 }
 
 // CallForming is Call on a separate connection, for a method of HandleForming: the other node may
@@ -118,7 +124,7 @@ type link struct {
 
 	mu      sync.Mutex
 	conn    *clientConn
-	retired []*clientConn // with outdated credentials; they end when their requests do
+	retired []*clientConn // outdated; they end when their requests do
 	dialing chan struct{}
 	lastErr error
 	retryAt time.Time

@@ -3,8 +3,8 @@ package peer
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
-	"math"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -43,6 +43,8 @@ type clientConn struct {
 	w    *writer
 	wg   sync.WaitGroup
 
+	opened   time.Time
+	skewed   atomic.Bool // the other end has refused a request as late before its deadline
 	lastRead mono.Instant
 	ended    chan struct{}
 
@@ -54,7 +56,8 @@ type clientConn struct {
 
 func newClientConn(raw net.Conn) *clientConn {
 	c := &clientConn{conn: raw, w: newWriter(raw), calls: make(map[uint64]*call), ended: make(chan struct{})}
-	c.lastRead.Set(time.Now())
+	c.opened = time.Now()
+	c.lastRead.Set(c.opened)
 	c.wg.Go(func() { c.close(c.w.run()) })
 	c.wg.Go(func() { c.close(c.read()) })
 	c.wg.Go(c.keepAlive)
@@ -70,15 +73,17 @@ func (c *clientConn) dead() bool {
 	}
 }
 
-// outdated reports whether this node has newer credentials.
+// outdated reports whether this node has newer credentials, or the clocks have drifted apart.
 func (c *clientConn) outdated() bool {
 	secured, ok := c.conn.(*nodetls.Conn)
-	return ok && secured.Outdated()
+	return c.skewed.Load() || (ok && secured.Outdated())
 }
 
 // call sends one request and waits for its response.
 func (c *clientConn) call(ctx context.Context, method uint16, body []byte) ([]byte, error) {
-	if err := ctx.Err(); err != nil {
+	now := time.Now()
+	left, err := leftMS(ctx, now)
+	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrNotSent, err)
 	}
 	cl := &call{done: make(chan struct{})}
@@ -92,11 +97,10 @@ func (c *clientConn) call(ctx context.Context, method uint16, body []byte) ([]by
 	id := c.nextID
 	c.calls[id] = cl
 	c.mu.Unlock()
-	left := leftMS(ctx)
 	requestID := RequestID(ctx)
 	tenant := fair.FromContext(ctx)
 	c.w.put(item{
-		size: 2*(lenSize+frameHeader) + originSize(tenant, requestID) + requestHead + len(body),
+		size: 3*(lenSize+frameHeader) + originSize(tenant, requestID) + requestHead + len(body),
 		encode: func(b []byte) []byte {
 			if !cl.state.CompareAndSwap(callQueued, callSent) {
 				return b
@@ -104,11 +108,15 @@ func (c *clientConn) call(ctx context.Context, method uint16, body []byte) ([]by
 			if requestID != "" || tenant != fair.System {
 				b = appendOrigin(b, id, tenant, requestID)
 			}
+			b = appendEmpty(b, frameClock, uint64(max(now.Sub(c.opened), 1)))
 			return appendRequest(b, id, method, left, body)
 		},
 	})
 	select {
 	case <-cl.done:
+		if e, ok := errors.AsType[*Error](cl.err); ok && e.Code == codeLate {
+			return nil, c.refusedAsLate(ctx)
+		}
 		return cl.body, cl.err
 	case <-ctx.Done():
 		return nil, c.abandon(id, cl, ctx.Err())
@@ -207,13 +215,4 @@ func (c *clientConn) close(cause error) {
 		}
 		close(cl.done)
 	}
-}
-
-// leftMS returns the time left until the deadline of ctx, at least 1; 0 = none.
-func leftMS(ctx context.Context) uint32 {
-	t, ok := ctx.Deadline()
-	if !ok {
-		return 0
-	}
-	return uint32(min(max(time.Until(t).Milliseconds(), 1), math.MaxUint32))
 }

@@ -6,8 +6,8 @@ import (
 )
 
 var (
-	// ErrNotSent means that the request never reached the socket: it was certainly not executed
-	// and may be repeated.
+	// ErrNotSent means that the request never reached a handler: it was certainly not executed and
+	// may be repeated.
 	ErrNotSent = errors.New("request not sent")
 	// ErrInterrupted means that the connection or the context ended after the request may have
 	// been sent: it is unknown whether it was executed.
@@ -42,6 +42,9 @@ const (
 	CodeTooLarge uint16 = 3
 	// CodeBusy: the other node has too many requests in progress. The request was not executed.
 	CodeBusy uint16 = 4
+	// codeLate: the request arrived after its deadline, and was not executed. Client.Call reports it
+	// as ErrNotSent.
+	codeLate uint16 = 5
 	// CodeUser is the first code that users of this package may define.
 	CodeUser uint16 = 100
 )

@@ -17,6 +17,7 @@ import (
 //	cancel:   nothing: the caller no longer waits for this id
 //	ping, pong: nothing: the other end is alive
 //	origin:   the client's request that caused the next frame; see the type origin
+//	clock:    nothing: id is the caller's time when it made the next request; see callerClock
 //
 // length counts the bytes that follow it. id is chosen by the dialler and repeated in the response.
 const (
@@ -27,6 +28,7 @@ const (
 	framePing     = 5
 	framePong     = 6
 	frameOrigin   = 7
+	frameClock    = 8
 
 	lenSize     = 4
 	frameHeader = 1 + 8
@@ -91,7 +93,7 @@ func parseFrame(b []byte) (frame, error) {
 			return frame{}, fmt.Errorf("%w: short text", ErrFrame)
 		}
 		f.err = &Error{Code: binary.BigEndian.Uint16(rest), Text: string(rest[4 : 4+n]), Detail: rest[4+n:]}
-	case frameCancel, framePing, framePong:
+	case frameCancel, framePing, framePong, frameClock:
 	default:
 		// Later versions may add types; this version ignores them.
 	}

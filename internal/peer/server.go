@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"sync"
+	"time"
 )
 
 // maxInProgress bounds the requests in progress on one connection; further requests fail with
@@ -104,6 +105,7 @@ func (s *Server) serve(ctx context.Context, conn net.Conn, h hello) {
 func (ss *session) read(ctx context.Context, conn net.Conn) error {
 	r := bufio.NewReaderSize(conn, 64<<10)
 	var originFrame frame // the newest frameOrigin
+	clock := callerClock{opened: time.Now()}
 	for {
 		f, err := readFrame(r)
 		if err != nil {
@@ -115,7 +117,13 @@ func (ss *session) read(ctx context.Context, conn net.Conn) error {
 			if len(f.body) > maxOrigin {
 				originFrame = frame{}
 			}
+		case frameClock:
+			clock.made = time.Duration(f.id)
 		case frameRequest:
+			if clock.late(f.leftMS) {
+				ss.fail(f.id, errLate)
+				continue
+			}
 			if originFrame.id == f.id {
 				f.origin = originFrame.body
 			}
