@@ -9,6 +9,7 @@ import (
 
 	"github.com/go-chi/chi/v5"
 
+	"github.com/neogan74/konsul/internal/postmethod"
 	"github.com/neogan74/konsul/service"
 	"github.com/neogan74/konsul/service/permission"
 )
@@ -117,7 +118,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			r = s.normalizePath(m, r)
 		}
 	}
-	s.mux.ServeHTTP(w, s.escapeRest(r))
+	s.mux.ServeHTTP(w, s.escapeRest(postmethod.Decode(r)))
 }
 
 // maxDoubled bounds the places with doubled slashes that normalizePath repairs in a path.

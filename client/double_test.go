@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/internal/postmethod"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
@@ -37,10 +38,11 @@ func newDouble(t *testing.T, respond respondFunc) *double {
 	t.Helper()
 	d := &double{arrived: make(chan struct{}, 1000)}
 	d.Server = bubble.NewServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		r = postmethod.Decode(r)
 		body, _ := io.ReadAll(r.Body)
 		d.mu.Lock()
 		n := len(d.seen)
-		d.seen = append(d.seen, seen{r.Method, r.RequestURI, string(body), r.Header.Clone()})
+		d.seen = append(d.seen, seen{r.Method, r.URL.RequestURI(), string(body), r.Header.Clone()})
 		d.mu.Unlock()
 		select {
 		case d.arrived <- struct{}{}:

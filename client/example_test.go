@@ -2,6 +2,7 @@ package client_test
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,7 +17,7 @@ import (
 // exampleNode replaces a running node, so that the examples run anywhere.
 func exampleNode() *httptest.Server {
 	return httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		switch r.Method + " " + r.URL.Path {
+		switch cmp.Or(r.URL.Query().Get("method"), r.Method) + " " + r.URL.Path {
 		case "GET /kv/app/config":
 			io.WriteString(w, `{"key":"app/config","value":"on","create_index":7,"modify_index":9,"flags":0}`)
 		case "PUT /kv/app/config":

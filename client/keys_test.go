@@ -47,8 +47,10 @@ func TestKeysArriveAsTheyAre(t *testing.T) {
 			if _, err := c.Put(testkit.Context(t), key, []byte("v")); err != nil {
 				t.Fatal(err)
 			}
-			if got := <-lines; got != "PUT "+path+" HTTP/1.1" {
-				t.Errorf("request line %q, want PUT %s", got, path)
+			before, query, _ := strings.Cut(path, "?")
+			want := "POST " + before + strings.TrimSuffix("?method=PUT&"+query, "&") + " HTTP/1.1"
+			if got := <-lines; got != want {
+				t.Errorf("request line %q, want %q", got, want)
 			}
 			back, err := url.PathUnescape(strings.TrimPrefix(path[len("/kv/"):], "?key="))
 			if err != nil || back != key {

@@ -131,3 +131,31 @@ func TestAClientRetriesAtItsLoadBalancer(t *testing.T) {
 		require.Equal(t, "/konsul/kv/k", r.URI)
 	}
 }
+
+// A proxy repeats no POST. A node of the previous version refuses one that names another method.
+func TestWritesGoAsPost(t *testing.T) {
+	for _, old := range []respondFunc{
+		nil,
+		failure(http.StatusMethodNotAllowed, "method_not_allowed"),
+		says(http.StatusBadRequest, `{"error":"unknown parameter \"method\"","code":"bad_request"}`),
+	} {
+		bubble.Serial(t, func(t *testing.T) {
+			var asked []string
+			node := bubble.NewServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				asked = append(asked, r.Method+" "+r.RequestURI)
+				if old != nil && r.Method == http.MethodPost {
+					old(w, r, 0)
+					return
+				}
+				reply(w, http.StatusOK, "{}")
+			}))
+			_, err := newClient(t, client.Config{Addresses: []string{node.URL}}).Delete(t.Context(), "k", client.CAS(7))
+			require.NoError(t, err)
+			want := []string{"POST /kv/k?method=DELETE&cas=7"}
+			if old != nil {
+				want = append(want, "DELETE /kv/k?cas=7")
+			}
+			require.Equal(t, want, asked)
+		})
+	}
+}

@@ -200,7 +200,7 @@ func TestRestoreFromSendsOnce(t *testing.T) {
 		if err != nil || result.Index != 7 {
 			t.Errorf("%+v, %v", result, err)
 		}
-		if want := "[PUT /snapshot application/octet-stream all of it]"; fmt.Sprint(bodies) != want {
+		if want := "[POST /snapshot?method=PUT application/octet-stream all of it]"; fmt.Sprint(bodies) != want {
 			t.Errorf("got %v, want %s", bodies, want)
 		}
 		_, err = transferClient(t, timeout, down).Backups().RestoreFrom(t.Context(), strings.NewReader("all of it"),

@@ -6,9 +6,11 @@ import (
 	"net/http"
 	"net/http/httptrace"
 	"net/url"
+	"strings"
 	"time"
 
 	"github.com/neogan74/konsul/internal/clock/sleep"
+	"github.com/neogan74/konsul/internal/postmethod"
 )
 
 // proxyFailures has the meaning of the statuses with which a load balancer reports its own failure.
@@ -18,6 +20,20 @@ var proxyFailures = map[int]string{
 	http.StatusBadGateway:            "could not reach a node, or lost the connection to it",
 	http.StatusServiceUnavailable:    "has no node available",
 	http.StatusGatewayTimeout:        "stopped waiting for the response of a node",
+}
+
+// goesAsPost reports whether a PUT or a DELETE is sent as a POST. Requests below /v1 go only to
+// the host agent on this machine.
+func (r *Request) goesAsPost() bool {
+	return postmethod.Covers(r.Method) && !r.Read && !r.ownMethod && !strings.HasPrefix(r.Path, "/v1/")
+}
+
+// needsOwnMethod reports whether a node of an earlier version has refused such a POST, as happens
+// during an upgrade, and the request can be sent again.
+func (r *Request) needsOwnMethod(failed *Error) bool {
+	unknown := failed.Status == http.StatusMethodNotAllowed ||
+		strings.HasPrefix(failed.Message, `unknown parameter "`+postmethod.Parameter+`"`)
+	return unknown && r.goesAsPost() && !r.spent.Load()
 }
 
 // proxyFor returns the proxy for the requests to address; nil if there is none, or it is unknown.

@@ -21,6 +21,7 @@ import (
 
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/client/wire/kvproto"
+	"github.com/neogan74/konsul/internal/postmethod"
 )
 
 // Request is one call of the API, before it has an address.
@@ -71,6 +72,8 @@ type Request struct {
 	spent atomic.Bool
 	// retried is set after the first attempt.
 	retried bool
+	// ownMethod is set after a node has not understood a POST that stands for Method.
+	ownMethod bool
 	// mayShareKey is set while the key of a batch may replace IdempotencyKey: the client has chosen
 	// it, and has not sent it yet.
 	mayShareKey bool
@@ -309,6 +312,9 @@ func (c *Caller) build(ctx context.Context, address *endpoint, req *Request) (*h
 		Method: req.Method, URL: u, Host: address.Host, Header: http.Header{},
 		Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1,
 	}).WithContext(ctx)
+	if req.goesAsPost() {
+		postmethod.Encode(httpReq)
+	}
 	maps.Copy(httpReq.Header, req.Header)
 	if req.Body != nil {
 		httpReq.GetBody = func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(req.Body)), nil }

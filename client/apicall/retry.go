@@ -112,6 +112,10 @@ func (a *attempts) tryWithToken(ctx context.Context, try func(*endpoint) *Error)
 		}
 		begin := time.Now()
 		failed = try(a.at)
+		if failed != nil && a.req.needsOwnMethod(failed) {
+			a.req.ownMethod = true
+			failed = try(a.at)
+		}
 		if failed == nil {
 			break
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 
+	"github.com/neogan74/konsul/internal/postmethod"
 	"github.com/neogan74/konsul/internal/security/encryption"
 	"github.com/neogan74/konsul/internal/testkit"
 )
@@ -45,7 +46,7 @@ func TestResetCanBeThoughtAbout(t *testing.T) {
 	left := make(chan struct{}, 1)
 	others := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
-		if r.Method == http.MethodDelete && r.URL.Path == "/cluster/leave/n1" {
+		if postmethod.Decode(r).Method == http.MethodDelete && r.URL.Path == "/cluster/leave/n1" {
 			left <- struct{}{}
 			fmt.Fprint(w, `{"message":"node left","node_id":"n1"}`)
 			return

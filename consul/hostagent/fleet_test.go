@@ -31,6 +31,7 @@ import (
 	v1 "github.com/neogan74/konsul/consul/v1"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/clock/sleep"
+	"github.com/neogan74/konsul/internal/postmethod"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
@@ -366,7 +367,7 @@ func (h *host) RoundTrip(r *http.Request) (*http.Response, error) {
 		<-r.Context().Done()
 		return nil, context.Cause(r.Context())
 	}
-	if r.Method == http.MethodPut && strings.HasPrefix(r.URL.Path, "/hosts/") {
+	if postmethod.Decode(r).Method == http.MethodPut && strings.HasPrefix(r.URL.Path, "/hosts/") {
 		if err := sleep.For(r.Context(), time.Duration(h.renewalDelay.Load())); err != nil {
 			return nil, err
 		}
@@ -382,7 +383,7 @@ func (h *host) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.sent = append(h.sent, exchange{r.Method + " " + r.URL.Path, string(body)})
+	h.sent = append(h.sent, exchange{postmethod.Decode(r).Method + " " + r.URL.Path, string(body)})
 	copied := *resp
 	copied.Body = io.NopCloser(bytes.NewReader(body))
 	return &copied, nil

@@ -17,6 +17,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/neogan74/konsul/internal/postmethod"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
@@ -28,7 +29,7 @@ func TestAnInterruptLeavesNoUnfinishedBackup(t *testing.T) {
 	require.NoError(t, err)
 	sending, hang := make(chan struct{}, 1), make(chan struct{})
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.Method == http.MethodPut {
+		if postmethod.Decode(r).Method == http.MethodPut {
 			_, _ = io.Copy(io.Discard, r.Body)
 			sending <- struct{}{}
 		} else {

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/neogan74/konsul/internal/postmethod"
 	"github.com/neogan74/konsul/internal/security/encryption"
 	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/internal/testkit"
@@ -51,7 +52,7 @@ func TestBackupsTakeAsLongAsTheyTake(t *testing.T) {
 	whole := aBackup(t, 100)
 	const timeout = 3 * time.Second
 	at := handler(t, func(w http.ResponseWriter, r *http.Request) {
-		if r.Method == http.MethodPut {
+		if postmethod.Decode(r).Method == http.MethodPut {
 			_, _ = io.Copy(io.Discard, r.Body)
 			time.Sleep(timeout + timeout/5)
 			io.WriteString(w, `{"index":10,"backup":{"index":9,"cluster_id":"c"}}`)
@@ -161,7 +162,7 @@ func TestABackupThroughPipes(t *testing.T) {
 	whole := aBackup(t, 100)
 	restored := make(chan []byte, 1)
 	at := handler(t, func(w http.ResponseWriter, r *http.Request) {
-		if r.Method == http.MethodPut {
+		if postmethod.Decode(r).Method == http.MethodPut {
 			b, _ := io.ReadAll(r.Body)
 			restored <- b
 			_, _ = io.WriteString(w, `{"index":10,"backup":{"index":9,"cluster_id":"c"}}`)

@@ -19,6 +19,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/neogan74/konsul/cmd/konsul/internal/cli"
+	"github.com/neogan74/konsul/internal/postmethod"
 	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/internal/testkit"
 )
@@ -43,7 +44,8 @@ func newNode(t *testing.T, responses map[string]string) *node {
 
 func (n *node) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	body, _ := io.ReadAll(r.Body)
-	line := r.Method + " " + r.RequestURI
+	r = postmethod.Decode(r)
+	line := r.Method + " " + r.URL.RequestURI()
 	n.mu.Lock()
 	n.asked, n.bodies, n.header = append(n.asked, line), append(n.bodies, string(body)), r.Header.Clone()
 	response, ok := n.responses[line]
