@@ -56,7 +56,8 @@ type writer struct {
 // An error tells the caller whether it may repeat the command:
 //   - After command.ErrNoIdentity, *command.LimitError and *command.InvalidError, nothing was
 //     proposed.
-//   - After an error for which NotApplied holds, the command was not applied and never will be.
+//   - After an error for which NotApplied holds, or one of CheckClient, the command was not applied
+//     and never will be.
 //   - After ErrOutcomeUnknown, the command may have been applied, or may still be.
 //   - After mvcc.CompactedError, the command was applied earlier under the same idempotency key,
 //     and the history no longer has the values of its result.
@@ -121,12 +122,14 @@ func (w *writer) applyRest(ctx context.Context, p *Proposal, first *command.Resu
 		// later.
 		m = &command.ServiceDelete{Name: all.Name, Id: all.Id, UpTo: cmp.Or(all.UpTo, first.Index)}
 	}
-	// The first entry was authorized, and a change of its token must not leave the work half done.
+	// The first entry was authorized. Neither a change of its token nor a client that gives up must
+	// leave the work half done.
 	rest := Own("rest of a command", m)
 	data, err := rest.encode(command.TypeOf(m), 0)
 	if err != nil {
 		return nil, err
 	}
+	p.CheckClient = nil
 	total := proto.CloneOf(first)
 	for pause := time.Duration(0); total.More; {
 		if err := sleep.For(ctx, pause); err != nil {
@@ -208,7 +211,15 @@ const maxForwardedBytes = 8 << 20
 
 // tryApply makes one attempt. It proposes the entry if this node leads, and otherwise forwards it.
 func (w *writer) tryApply(ctx context.Context, p *Proposal, data []byte) (*command.Result, error) {
-	if w.raft.State() == raft.Leader {
+	// The process can freeze right after the check. If it led before the check, it is then deposed
+	// before any later write succeeds. Otherwise the leader enforces the deadline of ctx.
+	leads := w.raft.State() == raft.Leader
+	if p.CheckClient != nil {
+		if err := p.CheckClient(); err != nil {
+			return nil, err
+		}
+	}
+	if leads {
 		return w.propose(ctx, data, p.Tenant, p.Timing)
 	}
 	if len(data) > smallProposal {

@@ -30,6 +30,10 @@ type Proposal struct {
 	// RequestHash, if not nil, identifies the command under its key; see command.Header.Request.
 	RequestHash []byte
 
+	// CheckClient, if not nil, is called before each attempt. Its error ends the write without
+	// effect, because a client that has given up may have written again through another node.
+	CheckClient func() error
+
 	// RequestID names the client's request in the leader's log lines about the command.
 	RequestID string
 	// Timing, if not nil, gets the time of each stage added before Apply returns.

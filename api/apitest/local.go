@@ -139,6 +139,11 @@ func (l *Local) Apply(ctx context.Context, p raftstore.Proposal) (*command.Resul
 	if !p.By.MayPropose() {
 		return nil, command.ErrNoIdentity
 	}
+	if p.CheckClient != nil {
+		if err := p.CheckClient(); err != nil {
+			return nil, err
+		}
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	res := l.do(fsmtest.Command{

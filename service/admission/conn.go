@@ -63,6 +63,8 @@ type conn struct {
 	// The handshake of TLS sets these.
 	secure, http2 atomic.Bool
 	writing       sync.Mutex // locked during a write of HTTP/2
+
+	frames frameProgress
 }
 
 type contextKey struct{}
@@ -137,9 +139,11 @@ func (c *conn) SetReadDeadline(t time.Time) error {
 }
 
 // Read counts a header when net/http needs more of it. The usual header arrives in one read.
-func (c *conn) Read(p []byte) (int, error) {
+func (c *conn) Read(p []byte) (n int, err error) {
+	defer func() { c.frames.read += uint64(n) }()
 	switch {
 	case c.http2.Load(): // Secure bounds the number of these connections
+		c.frames.advance()
 		// net/http would queue its responses to 10,000 frames of a client that does not read.
 		c.writing.Lock()
 		c.writing.Unlock() // waits for the write in progress
@@ -149,7 +153,7 @@ func (c *conn) Read(p []byte) (int, error) {
 	case c.header.Load() > 0:
 		c.countHeader(c.header.Load())
 	}
-	n, err := c.source.Read(p)
+	n, err = c.source.Read(p)
 	c.header.Add(int64(n))
 	return n, err
 }

@@ -11,6 +11,9 @@ var (
 		"and this client had the most: check its programs for a leak")
 	errClientRate = apierror.Overloaded("this client sends more requests a second than it may " +
 		"(http.client_rate)")
+
+	errTooOld = &apierror.Error{Code: "not_ready", RetryAfter: apierror.RetrySoon,
+		Text: "the request was not applied, because it has waited too long on this node; send it again"}
 )
 
 // tooMany returns the error for a full pool. It does not blame the client, because other clients

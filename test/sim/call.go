@@ -40,6 +40,27 @@ type request struct {
 
 func (r request) isForConsole() bool { return strings.HasPrefix(r.target, "/ui/") }
 
+// http returns the request for the API at an address.
+func (r request) http(ctx context.Context, api string) *http.Request {
+	hr, err := http.NewRequestWithContext(ctx, r.method, "http://"+api+r.target, bytes.NewReader(r.body))
+	if err != nil {
+		panic(err) // the workload has only valid targets
+	}
+	if r.idempotencyKey != "" {
+		// With the usual spelling, net/http would repeat the request by itself after a broken
+		// connection, and hide that the outcome of the first attempt is unknown.
+		hr.Header["idempotency-key"] = []string{r.idempotencyKey}
+	}
+	hr.Header.Set("X-Konsul-Token", cmp.Or(r.secret, ManagementSecret))
+	hr.Header.Set("X-Konsul-Author", r.statedName)
+	hr.Header.Set("Last-Event-ID", r.lastEventID)
+	if r.isForConsole() {
+		hr.Header.Set("Cookie", r.cookie)
+		hr.Header.Set("X-Konsul-Form", "page")
+	}
+	return hr
+}
+
 func post(target string, body any) request {
 	text, err := json.Marshal(body)
 	if err != nil {
@@ -100,7 +121,8 @@ func (c *call) refused() bool {
 	// values that it returned.
 	wasApplied := c.request.idempotencyKey != "" && c.failure.Code == "compacted"
 	isClientError := c.status >= 400 && c.status < 500 && !wasApplied
-	return isClientError || c.status == http.StatusServiceUnavailable || errors.Is(c.err, errNotSent)
+	return isClientError || c.status == http.StatusServiceUnavailable ||
+		errors.Is(c.err, errNotSent) || errors.Is(c.err, errAbandoned)
 }
 
 // mayHideAttempts reports whether the Go client may have repeated a write that was applied. A
@@ -159,23 +181,7 @@ func (r *run) send(m *member, req request) *call {
 func (r *run) open(ctx context.Context, m *member, req request) (*call, io.ReadCloser) {
 	c := &call{request: req, node: m.ID(), sent: r.now()}
 	api, _ := m.Addrs()
-	hr, err := http.NewRequestWithContext(ctx, req.method, "http://"+api+req.target, bytes.NewReader(req.body))
-	if err != nil {
-		panic(err) // the workload has only valid targets
-	}
-	if req.idempotencyKey != "" {
-		// With the usual spelling, net/http would repeat the request by itself after a broken
-		// connection, and hide that the outcome of the first attempt is unknown.
-		hr.Header["idempotency-key"] = []string{req.idempotencyKey}
-	}
-	hr.Header.Set("X-Konsul-Token", cmp.Or(req.secret, ManagementSecret))
-	hr.Header.Set("X-Konsul-Author", req.statedName)
-	hr.Header.Set("Last-Event-ID", req.lastEventID)
-	if req.isForConsole() {
-		hr.Header.Set("Cookie", req.cookie)
-		hr.Header.Set("X-Konsul-Form", "page")
-	}
-	resp, err := r.http.Do(hr)
+	resp, err := r.http.Do(req.http(ctx, api))
 	if err != nil {
 		c.err = errors.Unwrap(err) // without the URL
 		return c, nil

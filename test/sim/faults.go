@@ -36,6 +36,7 @@ var faultKinds = []faultKind{
 	{name: "crash-collecting", cause: (*run).crashCollecting, hardware: true},
 	{name: "stop", cause: (*run).stop},
 	{name: "pause", cause: (*run).pause, effect: failsNode},
+	{name: "abandon", cause: (*run).pauseWithAbandonedWrites, hardware: true},
 	{name: "isolate", cause: (*run).isolate, network: true, effect: failsNode},
 	{name: "one-way", cause: (*run).cutOneWay, network: true, effect: failsNode},
 	{name: "partial", cause: (*run).cutPartly, network: true, effect: failsNode},

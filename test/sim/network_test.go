@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/neogan74/konsul/internal/socket"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
@@ -315,6 +316,9 @@ func (c *conn) Read(b []byte) (int, error) {
 	c.held = c.held[n:]
 	return n, c.heldErr
 }
+
+// State includes the data that is held back, as the kernel of a paused process does.
+func (c *conn) State() socket.State { return socket.StateOf(c.Conn) }
 
 func (c *conn) awaitDelivery() error {
 	for {

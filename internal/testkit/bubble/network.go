@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/neogan74/konsul/internal/socket"
 	"github.com/neogan74/konsul/internal/testkit"
 )
 
@@ -134,6 +135,8 @@ type stream struct {
 	latency func() time.Duration
 	// inTransit is the number of bytes at the end of unread that have not arrived yet.
 	inTransit int
+	// lastArrival is when the last byte arrives; zero before the first.
+	lastArrival time.Time
 }
 
 type end struct {
@@ -151,6 +154,7 @@ func (s *stream) arrived() int { return s.unread.Len() - s.inTransit }
 // delay keeps the last n bytes from the reader for the time of the latency. The lock is held.
 func (s *stream) delay(n int) {
 	latency := s.latency()
+	s.lastArrival = time.Now().Add(latency)
 	if latency == 0 {
 		return
 	}
@@ -198,6 +202,17 @@ func (c *conn) LocalAddr() net.Addr {
 }
 
 func (c *conn) RemoteAddr() net.Addr { return c.remote }
+
+// State is for socket.StateOf.
+func (c *conn) State() socket.State {
+	s := c.in
+	s.changed.L.Lock()
+	defer s.changed.L.Unlock()
+	return socket.State{
+		Closed: s.reader.closed || (s.writer.closed && s.inTransit == 0),
+		Idle:   max(time.Since(s.lastArrival), 0),
+	}
+}
 
 func (c *conn) Read(b []byte) (n int, err error) {
 	s := c.in

@@ -2,10 +2,12 @@ package proxies
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"sync"
 	"sync/atomic"
 	"testing"
 
@@ -26,18 +28,17 @@ func nginxWithKeys(t *testing.T) settings {
 	return s
 }
 
-// freezeFirstRequest returns another address of a node, at which the first request gets no
+// delayFirstRequest returns another address of a node, at which the first request gets no
 // response. That request reaches the node only when the test calls resume.
 //
-// A real frozen node applies only some of its requests when it resumes: it races with the end of
-// their connections. This one always applies it. It also closes the connection at once, to which
-// nginx reacts as to its timeout of 60 s.
-func freezeFirstRequest(t *testing.T, n *harness.Node) (address string, resume func()) {
+// It stands for a delay before the node's machine, which the node cannot see. It also closes the
+// connection at once, to which nginx reacts as to its timeout of 60 s.
+func delayFirstRequest(t *testing.T, n *harness.Node) (address string, resume func()) {
 	t.Helper()
 	forward := relayTo(n)
-	var frozen atomic.Pointer[http.Request]
+	var delayed atomic.Pointer[http.Request]
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if frozen.Load() != nil {
+		if delayed.Load() != nil {
 			forward.ServeHTTP(w, r)
 			return
 		}
@@ -45,19 +46,19 @@ func freezeFirstRequest(t *testing.T, n *harness.Node) (address string, resume f
 		assert.NoError(t, err)
 		held := r.Clone(t.Context())
 		held.Body = io.NopCloser(bytes.NewReader(body))
-		frozen.Store(held)
+		delayed.Store(held)
 		panic(http.ErrAbortHandler)
 	}))
 	t.Cleanup(server.Close)
 	return server.Listener.Addr().String(), func() {
 		response := httptest.NewRecorder()
-		forward.ServeHTTP(response, frozen.Load())
+		forward.ServeHTTP(response, delayed.Load())
 		require.Equal(t, http.StatusOK, response.Code, response.Body)
 	}
 }
 
-// A client gets 200 for a write that nginx has repeated, and writes again. Then the first node
-// resumes. The defaults show that the test causes the harm.
+// A client gets 200 for a write that nginx has repeated, and writes again. Then the first request
+// arrives. The defaults show that the test causes the harm.
 func TestTheKeyOfNginxPreventsALateOverwrite(t *testing.T) {
 	harness.Parallel(t)
 	c := startCluster(t, 1)
@@ -74,7 +75,7 @@ func TestTheKeyOfNginxPreventsALateOverwrite(t *testing.T) {
 			ctx := testkit.Context(t)
 			_, err := c.direct.Put(ctx, "k", []byte("initial"))
 			require.NoError(t, err)
-			node, resume := freezeFirstRequest(t, c.Nodes[0])
+			node, resume := delayFirstRequest(t, c.Nodes[0])
 			response, err := s.start(t, node).send(ctx, c.secret, w.method, w.target, []byte(w.body))
 			require.NoError(t, err)
 			require.NoError(t, response.Want(http.StatusOK), s.name)
@@ -86,6 +87,40 @@ func TestTheKeyOfNginxPreventsALateOverwrite(t *testing.T) {
 			require.NoError(t, err)
 			require.Equal(t, safe, string(response.Body) == "new", "%s: %v: got %s", s.name, w, response.Body)
 		}
+	}
+}
+
+// nginx waits 60 s for a frozen node, and repeats its writes at the others. The client has 200, and
+// writes new values. Then the node resumes.
+func TestAFrozenNodeBehindNginxOverwritesNothing(t *testing.T) {
+	harness.Parallel(t)
+	c := startCluster(t, 3)
+	p := nginxDefaults(t).start(t, c.addresses...)
+	frozen := c.Followers()[0]
+	frozen.Pause()
+	const keys = 100
+	var writers sync.WaitGroup
+	for i := range keys {
+		writers.Go(func() {
+			ctx, cancel := context.WithTimeout(t.Context(), clientTimeout)
+			defer cancel()
+			for _, value := range []string{"old", "new"} {
+				response, err := p.send(ctx, c.secret, http.MethodPut, fmt.Sprint("/kv/k/", i), []byte(value))
+				if assert.NoError(t, err) {
+					assert.NoError(t, response.Want(http.StatusOK))
+				}
+			}
+		})
+	}
+	writers.Wait()
+	frozen.Resume()
+	frozen.WaitReady(testkit.Timeout)
+	frozen.Stop() // it finishes its requests first
+
+	for i := range keys {
+		entry, err := c.direct.Get(testkit.Context(t), fmt.Sprint("k/", i))
+		require.NoError(t, err)
+		require.Equal(t, "new", string(entry.Value), "key %d", i)
 	}
 }
 
@@ -122,6 +157,38 @@ func TestTheKeyOfNginxPreventsAFalseConflict(t *testing.T) {
 		require.Contains(t, string(response.Body), test.body, "case %d", i)
 		_, err = c.direct.Get(ctx, key)
 		require.NoError(t, err, "case %d", i)
+	}
+}
+
+// A node applies a write of the Go client, which has no idempotency key, and fails before it responds.
+func TestTheGoClientBehindNginxReportsNoFalseRefusal(t *testing.T) {
+	harness.Parallel(t)
+	c, ctx := startCluster(t, 1), testkit.Context(t)
+	var lose atomic.Bool
+	node := interceptWrites(t, c.Nodes[0], func(*http.Request) {
+		if lose.Swap(false) {
+			panic(http.ErrAbortHandler)
+		}
+	})
+	stored, err := c.direct.Put(ctx, "old", nil)
+	require.NoError(t, err)
+	token, err := c.direct.ACL().CreateToken(ctx, client.TokenSpec{Policies: []string{"management"}})
+	require.NoError(t, err)
+	for name, write := range map[string]func(*client.Client) error{
+		"put": func(c *client.Client) error {
+			_, err := c.Put(ctx, "new", nil, client.CAS(0))
+			return err
+		},
+		"delete": func(c *client.Client) error {
+			_, err := c.Delete(ctx, "old", client.CAS(stored.ModifyIndex))
+			return err
+		},
+		"delete a token": func(c *client.Client) error { return c.ACL().DeleteToken(ctx, token.ID) },
+	} {
+		p := nginxDefaults(t).start(t, node)
+		lose.Store(true)
+		err := write(newClient(t, client.Config{Addresses: []string{p.url}, Token: c.secret}))
+		require.True(t, client.IsUnknownOutcome(err), "%s: %v", name, err)
 	}
 }
 
