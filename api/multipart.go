@@ -5,6 +5,7 @@ import (
 	"io"
 	"iter"
 	"mime/multipart"
+	"strings"
 
 	"github.com/neogan74/konsul/client/wire"
 )
@@ -27,6 +28,9 @@ func (r *Request) LongFiles(ctx context.Context) iter.Seq2[io.Reader, error] {
 			yield(body, nil)
 			return
 		}
+		// Package multipart takes a body that ends within the header of a part for a complete one.
+		// The empty line ends that header, so that the part then lacks its boundary.
+		body = io.MultiReader(body, strings.NewReader("\r\n\r\n"))
 		for parts := multipart.NewReader(body, boundary); ; {
 			part, err := parts.NextRawPart()
 			switch {
