@@ -110,6 +110,7 @@ func TestNoParameterThatRestrictsARequestIsDropped(t *testing.T) {
 	} {
 		s.Get(target).Want(200)
 	}
+	s.Put("/v1/catalog/register?node-meta=rack:r1", `{"Node":"other","Address":"h"}`).Want(200)
 	s.Put("/v1/kv/a/b", "v").Want(200)
 	s.Delete("/v1/kv/a?recurse=false").Want(200)
 	ask(t, s, "GET", "/v1/kv/?keys", "", 200, `["a/b"]`)

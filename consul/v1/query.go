@@ -37,6 +37,9 @@ var evaluated = map[api.Endpoint]string{
 	{Method: http.MethodDelete, Pattern: api.KeyPattern}:     "cas",
 	{Method: http.MethodPut, Pattern: "/event/fire/{event}"}: "tag",
 
+	// python-consul sends the node's metadata in the query, where it restricts nothing.
+	{Method: http.MethodPut, Pattern: "/catalog/register"}: "node-meta",
+
 	// These cannot mean keys, and programs use the same options for all their reads.
 	get(api.KeyPattern): "node-meta tag passing",
 
