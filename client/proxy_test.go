@@ -159,3 +159,14 @@ func TestWritesGoAsPost(t *testing.T) {
 		})
 	}
 }
+
+// A host agent of the previous version knows only this form, and adds its default token to any other.
+func TestALogoutWithoutATokenKeepsItsMethod(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		agent := bubble.NewServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			reply(w, http.StatusUnauthorized, `{"code":"unauthenticated","error":"`+r.Method+`"}`)
+		}))
+		err := newClient(t, client.Config{Addresses: []string{agent.URL}}).ACL().Logout(t.Context())
+		require.ErrorContains(t, err, http.MethodDelete)
+	})
+}

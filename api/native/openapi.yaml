@@ -19,6 +19,7 @@ info:
     The native API of Konsul, a clustered key-value store and service registry. Any node takes any request.
 
     - Unknown fields, repeated fields, `null` and unknown query parameters are refused with `bad_request`.
+    - A `POST` with the parameter `method=PUT` or `method=DELETE` stands for that method, and no proxy repeats it.
     - Later versions may add fields to responses, codes to errors, and values to a string with "known values".
       The schemas of responses allow that, and a client must accept it.
     - Indexes need 64 bits. They can exceed 2^32 at once, because a restore continues at the time in microseconds.

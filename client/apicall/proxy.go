@@ -25,6 +25,10 @@ var proxyFailures = map[int]string{
 // goesAsPost reports whether a PUT or a DELETE is sent as a POST. Requests below /v1 go only to
 // the host agent on this machine.
 func (r *Request) goesAsPost() bool {
+	// A host agent of an earlier version would not see the logout, and would add its default token.
+	if r.Path == "/acl/self" && r.token.secret == "" {
+		return false
+	}
 	return postmethod.Covers(r.Method) && !r.Read && !r.ownMethod && !strings.HasPrefix(r.Path, "/v1/")
 }
 

@@ -114,6 +114,8 @@ func TestRequestsPassUnchanged(t *testing.T) {
 			assert.NotContains(t, got.Header, "X-Hop")
 		}
 		assert.NotEmpty(t, agent.Get("/v1/kv/a").Want(200).Header.Get("X-Consul-Index"))
+		agent.Do(http.MethodPost, "/kv/b?method=DELETE", "").Want(200)
+		assert.Equal(t, "POST /kv/b?method=DELETE", s.last.Load().Method+" "+s.last.Load().RequestURI)
 		agent.Do(http.MethodHead, "/kv/a", "").Want(200)
 		agent.Do(http.MethodPatch, "/kv/a", "").Want(405)
 		agent.Put("/kv/a", "v", "Origin", "http://evil.example").Want(403, "forbidden")
@@ -183,6 +185,8 @@ func TestAnAgentNeitherRevealsNorRevokesItsDefaultToken(t *testing.T) {
 			agent.Do(http.MethodDelete, target, "")
 			assert.Empty(t, api.HeaderSecret(s.last.Load().Header), target)
 		}
+		agent.Do(http.MethodPost, "/acl/self?method=DELETE", "")
+		assert.Empty(t, api.HeaderSecret(s.last.Load().Header))
 		own, _ := l.Token(t, `{}`, 0)
 		assert.Equal(t, own, agent.Get("/v1/acl/token/self", "X-Consul-Token", own).String("SecretID"))
 	})

@@ -96,7 +96,7 @@ func TestAFrozenNodeBehindNginxOverwritesNothing(t *testing.T) {
 	harness.Parallel(t)
 	c := startCluster(t, 3)
 	p := nginxDefaults(t).start(t, c.addresses...)
-	frozen := c.Followers()[0]
+	frozen := c.Other(c.Leader())
 	frozen.Pause()
 	const keys = 100
 	var writers sync.WaitGroup
