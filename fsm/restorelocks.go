@@ -33,6 +33,8 @@ type lockDelay struct {
 	lost    int64 // the lock delay of a holder that loses the key
 	// deadline and indexed are those of the key's delay in the backup; 0 = it has none.
 	deadline, indexed int64
+	// prefix is only set in the shared delay, which has the empty key. See startPrefixDelay.
+	prefix []byte
 }
 
 // lockDelays returns the delays for a restore at the cluster time now. It reads the backup only if
@@ -94,7 +96,11 @@ func (d *lockDelays) addRunning() error {
 		if err := keys.DecodeAt(stored, value, &l); err != nil {
 			return err
 		}
-		d.add(stored[len(prefix):], l.Deadline-d.now, 0)
+		key := stored[len(prefix):]
+		d.add(key, l.Deadline-d.now, 0)
+		if delay := d.byKey[string(key)]; delay != nil {
+			delay.prefix = l.Prefix
+		}
 		return nil
 	})
 }
@@ -122,6 +128,7 @@ func (d *lockDelays) compare(r snapshot.Record) (err error) {
 		var l record.Lease
 		err = keys.DecodeAt(r.Key, r.Value, &l)
 		delay.deadline, delay.indexed = l.Deadline, l.Indexed
+		delay.prefix = commonPrefix(delay.prefix, l.Prefix)
 	case kind == keys.KindKV && delay != nil:
 		var same bool
 		same, err = d.sameLock(r)
@@ -167,7 +174,7 @@ func (d *lockDelays) records(version uint64) ([]snapshot.Record, error) {
 	var out []snapshot.Record
 	for key, delay := range d.byKey {
 		marker := keys.DelayKey([]byte(key))
-		l := &record.Lease{Deadline: delay.until(d.now), Indexed: delay.indexed}
+		l := &record.Lease{Deadline: delay.until(d.now), Indexed: delay.indexed, Prefix: delay.prefix}
 		if l.Deadline == 0 {
 			continue
 		}

@@ -88,6 +88,36 @@ func TestARestoreKeepsLockDelays(t *testing.T) {
 	}
 }
 
+func TestARestoreKeepsThePrefixOfASharedDelay(t *testing.T) {
+	t.Parallel()
+	m := New(t)
+	m.Do(Raise())
+	holdJob(m)
+	deleteLocks := func(prefix string) {
+		var ops []*command.Op
+		for i := range 100 { // long keys, so that most of them share a delay
+			ops = append(ops, acquire(fmt.Sprintf("%s%02d%02000d", prefix, i, 0), "a"))
+		}
+		require.Equal(t, command.Result_OK, m.Txn(ops...).Code)
+		require.Equal(t, command.Result_OK, txnAt(m, 1, DeletePrefix(prefix)).Code)
+	}
+	without := checkedBackup(t, m)
+	deleteLocks("many/a/")
+	restoreAt(t, m, 1, without)
+	with := checkedBackup(t, m)
+	wantDelay(t, m, 1, "many/a/99", "b", holderDelay)
+	wantDelay(t, m, 1, "many/c", "b", 0)
+
+	m.At(1, command.Type_TYPE_LOCK_DELAY_END, &command.LockDelayEnd{Key: []byte("many/"), Prefix: true})
+	deleteLocks("many/b/")
+	restoreAt(t, m, 1, with)
+	checkedBackup(t, m)
+	for _, key := range []string{"many/a/99", "many/b/99"} {
+		wantDelay(t, m, 1, key, "b", holderDelay)
+	}
+	wantDelay(t, m, 1, "other", "b", 0)
+}
+
 // A restored holder renews its session. If its guard failed forever, no client could do the work.
 func TestGuardsAfterARestore(t *testing.T) {
 	const s = time.Second

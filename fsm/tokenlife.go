@@ -82,13 +82,26 @@ func (f *FSM) TokenLimits() (limits []*command.TokenLimit) {
 		if endsSoon {
 			continue
 		}
-		left := min(t.Left(now), command.MaxTTL)
+		left := min(confirmedLeft(t, now), command.MaxTTL)
 		needsWallDeadline := t.WallDeadline.IsZero() && left >= command.MinTTL // no TTL is shorter
 		if left == 0 || needsWallDeadline {
 			limits = append(limits, &command.TokenLimit{Id: t.ID, Ttl: int64(left)})
 		}
 	}
 	return limits
+}
+
+// confirmedLeft is t.Left, unless the present wall clock gives the token longer. The clock may have
+// been ahead when this node set the local deadline, and a limit in the log cannot be undone.
+func confirmedLeft(t *acl.Token, now int64) time.Duration {
+	wall := t.LocalDeadline.Wall()
+	if !t.WallDeadline.IsZero() {
+		wall = t.WallDeadline.Add(wallSkew)
+	}
+	if wall.IsZero() { // the wall clock had no part in the local deadline
+		return t.Left(now)
+	}
+	return max(t.Left(now), min(time.Until(wall), time.Duration(t.Expires-now)))
 }
 
 // LimitTokensByLog gives the tokens from format 6 that the engine had at the start a deadline on
@@ -138,6 +151,6 @@ func limitByWall(t *acl.Token, at command.Stamp) {
 		deadline = record.WallTime(at.Wall).Add(time.Duration(t.Expires - at.Cluster))
 	}
 	if !deadline.IsZero() {
-		t.LocalDeadline.Limit(time.Now().Add(time.Until(deadline.Add(wallSkew))))
+		t.LocalDeadline.LimitByWall(deadline.Add(wallSkew))
 	}
 }
