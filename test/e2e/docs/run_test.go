@@ -202,6 +202,8 @@ func (s *shell) compare(st step) error {
 // outputMatches reports whether the output of a command is the one that a document shows. In want,
 // "..." matches any text. White space at the ends of lines and of the whole text is ignored.
 func outputMatches(want, got string) bool {
+	// Only a busy machine compacts for so long that the command shows its wait.
+	got = regexp.MustCompile(`(?m)^compacting \S+: \d+ s\n`).ReplaceAllString(got, "")
 	pattern := regexp.QuoteMeta(trimLines(want))
 	pattern = strings.ReplaceAll(pattern, regexp.QuoteMeta("..."), "(?s:.*?)")
 	return regexp.MustCompile("^" + pattern + "$").MatchString(trimLines(got))
