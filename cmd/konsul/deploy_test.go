@@ -34,6 +34,8 @@ func TestDashboardsAndAlertsUseMetricsThatExist(t *testing.T) {
 	}
 	require.True(t, exists["hashicorp_raft_commitTime"], "the metrics of the Raft library are missing")
 	texts := documents(t)
+	const changelog = "../../CHANGELOG.md" // it also names the metrics that a release removes
+	texts[changelog] = regexp.MustCompile(`The gauges [^|.]* are gone\.`).ReplaceAllString(texts[changelog], "")
 	for _, file := range []string{"../../deploy/grafana.json", "../../deploy/prometheus.rules.yml"} {
 		text, err := os.ReadFile(file)
 		require.NoError(t, err)
