@@ -160,7 +160,8 @@ func TestWritesGoAsPost(t *testing.T) {
 	}
 }
 
-// A host agent of the previous version knows only this form, and adds its default token to any other.
+// A host agent of the previous version knows only this form, and adds its default token to any
+// other.
 func TestALogoutWithoutATokenKeepsItsMethod(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		agent := bubble.NewServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -21,7 +21,8 @@ func TestAWriteEndsWhenItsClientHasGone(t *testing.T) {
 		write := func(n *raftstoretest.Node, attempts int) {
 			p := raftstore.Own("test", raftstoretest.Set("k", "old"))
 			p.CheckClient = func() error {
-				if attempts--; attempts < 0 {
+				attempts--
+				if attempts < 0 {
 					return errGone
 				}
 				return nil

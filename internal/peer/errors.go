@@ -42,8 +42,8 @@ const (
 	CodeTooLarge uint16 = 3
 	// CodeBusy: the other node has too many requests in progress. The request was not executed.
 	CodeBusy uint16 = 4
-	// codeLate: the request arrived after its deadline, and was not executed. Client.Call reports it
-	// as ErrNotSent.
+	// codeLate: the request arrived after its deadline, and was not executed. Client.Call reports
+	// it as ErrNotSent.
 	codeLate uint16 = 5
 	// CodeUser is the first code that users of this package may define.
 	CodeUser uint16 = 100

@@ -75,8 +75,9 @@ func (c *conn) currentState(ctx context.Context, limit time.Duration) socket.Sta
 	return state
 }
 
-// frameProgress counts the bytes of an HTTP/2 connection whose frames net/http has handled. net/http
-// reads from the connection only when it has handled all complete frames that it has read before.
+// frameProgress counts the bytes of an HTTP/2 connection whose frames net/http has handled.
+// net/http reads from the connection only when it has handled all complete frames that it has read
+// before.
 type frameProgress struct {
 	read uint64 // by conn.Read, which alone uses it
 

@@ -14,6 +14,7 @@ import (
 // foreignErrors has the files that must match texts, because the named source of the errors has
 // neither codes nor values.
 var foreignErrors = map[string]string{
+	"client/apicall/proxy.go":                "a node of an earlier version",
 	"cluster/httpclient.go":                  "net/http",
 	"cmd/konsul/internal/cli/hints.go":       "cobra",
 	"cmd/konsul/internal/cli/jsonproblem.go": "jsontext",

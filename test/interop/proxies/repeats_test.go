@@ -160,7 +160,8 @@ func TestTheKeyOfNginxPreventsAFalseConflict(t *testing.T) {
 	}
 }
 
-// A node applies a write of the Go client, which has no idempotency key, and fails before it responds.
+// A node applies a write of the Go client, which has no idempotency key, and fails before it
+// responds.
 func TestTheGoClientBehindNginxReportsNoFalseRefusal(t *testing.T) {
 	harness.Parallel(t)
 	c, ctx := startCluster(t, 1), testkit.Context(t)
