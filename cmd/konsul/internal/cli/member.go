@@ -16,15 +16,12 @@ const memberHelp = "A token goes only to the addresses in --http-addr, so give t
 
 // findMember returns a client of one member. A token goes only to the addresses that the user has
 // given. Outside the cluster's network, an advertised address may belong to another program, or
-// bypass the user's tunnel.
+// bypass the user's tunnel. It may run concurrently. all must be from c.client, which has read the
+// token.
 func (c *connection) findMember(
 	ctx context.Context, all *client.Client, clusterID string, p client.Peer,
 ) (*client.Client, error) {
-	cfg, err := c.config()
-	if err != nil {
-		return nil, err
-	}
-	if cfg.Token == "" && cfg.TokenFile == "" && cfg.LoginRule == "" {
+	if t := c.token; t.Token == "" && t.TokenFile == "" && t.LoginRule == "" {
 		node, err := advertisedMember(ctx, all.WithToken(""), clusterID, p)
 		if err == nil {
 			return node, nil
