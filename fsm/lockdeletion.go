@@ -148,7 +148,7 @@ func (d *deletedLocks) addHold(session string, key []byte) error {
 	case d.others.delay == 0:
 		d.others = deletedLock{key: bytes.Clone(key), delay: delay}
 	default:
-		d.others = deletedLock{key: commonPrefix(d.others.key, key), delay: max(d.others.delay, delay)}
+		d.others = deletedLock{key: keys.CommonPrefix(d.others.key, key), delay: max(d.others.delay, delay)}
 	}
 	return err
 }
@@ -162,18 +162,9 @@ func startPrefixDelay(tx *entryTx, prefix []byte, d int64) error {
 		return err
 	}
 	if found {
-		prefix = commonPrefix(prefix, running.Prefix)
+		prefix = keys.CommonPrefix(prefix, running.Prefix)
 	}
 	return extendDelay(tx, marker, d, func(l *record.Lease) { l.Prefix = prefix })
-}
-
-// commonPrefix returns the part of a with which b begins, too.
-func commonPrefix(a, b []byte) []byte {
-	n := 0
-	for n < min(len(a), len(b)) && a[n] == b[n] {
-		n++
-	}
-	return a[:n]
 }
 
 // endOwnDelay ends the delay of a key that was deleted under a session. The delay protects only

@@ -128,7 +128,7 @@ func (d *lockDelays) compare(r snapshot.Record) (err error) {
 		var l record.Lease
 		err = keys.DecodeAt(r.Key, r.Value, &l)
 		delay.deadline, delay.indexed = l.Deadline, l.Indexed
-		delay.prefix = commonPrefix(delay.prefix, l.Prefix)
+		delay.prefix = keys.CommonPrefix(delay.prefix, l.Prefix)
 	case kind == keys.KindKV && delay != nil:
 		var same bool
 		same, err = d.sameLock(r)

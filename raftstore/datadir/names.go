@@ -41,9 +41,14 @@ func NodeIDOf(dir string) (string, error) {
 	return nodeIDIn(moving)
 }
 
+// recordIn reads the ClusterFile of a directory that is not open. Load reports a damaged file.
+func recordIn(dir string) (rec clusterRecord, ok bool) {
+	found, err := statefile.Read(filepath.Join(dir, ClusterFile), int(logformat.Newest), &rec)
+	return rec, found && err == nil
+}
+
 func nodeIDIn(dir string) (string, error) {
-	var rec clusterRecord
-	if found, err := statefile.Read(filepath.Join(dir, ClusterFile), int(logformat.Newest), &rec); err == nil && found {
+	if rec, ok := recordIn(dir); ok {
 		return rec.NodeID, nil
 	}
 	b, err := os.ReadFile(filepath.Join(dir, nodeIDFile))
@@ -64,9 +69,7 @@ func ClusterIDOf(dir string) string {
 		dirs = append(dirs, moving)
 	}
 	for _, candidate := range dirs {
-		var rec clusterRecord
-		found, err := statefile.Read(filepath.Join(candidate, ClusterFile), int(logformat.Newest), &rec)
-		if err == nil && found {
+		if rec, ok := recordIn(candidate); ok {
 			return rec.ClusterID
 		}
 	}

@@ -1,12 +1,5 @@
 package datadir
 
-import (
-	"path/filepath"
-
-	"github.com/neogan74/konsul/internal/disk/statefile"
-	"github.com/neogan74/konsul/internal/logformat"
-)
-
 // Tokens says whether the last server on a data directory required tokens.
 type Tokens string
 
@@ -25,9 +18,8 @@ func (id *Identity) SetTokens(t Tokens) error {
 	return id.update(func(rec *clusterRecord) { rec.Tokens = t })
 }
 
-// TokensOf is Identity.Tokens for a directory that is not open. Load reports a damaged file.
+// TokensOf is Identity.Tokens for a directory that is not open.
 func TokensOf(dir string) Tokens {
-	var rec clusterRecord
-	_, _ = statefile.Read(filepath.Join(dir, ClusterFile), int(logformat.Newest), &rec)
+	rec, _ := recordIn(dir)
 	return rec.Tokens
 }

@@ -200,7 +200,7 @@ func appendFitting(b []byte, list []Deletion, budget int) []byte {
 
 // branches divides a sorted list by the byte after the common prefix of its keys.
 func branches(list []Deletion) (parts [][]Deletion) {
-	at := commonPrefix(list[0].From, list[len(list)-1].From)
+	at := len(CommonPrefix(list[0].From, list[len(list)-1].From))
 	for len(list) > 0 {
 		n := 1
 		for n < len(list) && len(list[0].From) > at && list[n].From[at] == list[0].From[at] {
@@ -211,11 +211,13 @@ func branches(list []Deletion) (parts [][]Deletion) {
 	return parts
 }
 
-func commonPrefix(a, b []byte) (n int) {
+// CommonPrefix returns the part of a with which b begins, too.
+func CommonPrefix(a, b []byte) []byte {
+	n := 0
 	for n < min(len(a), len(b)) && a[n] == b[n] {
 		n++
 	}
-	return n
+	return a[:n]
 }
 
 // ConcealDeletions returns deletions that cover those of list, and name no key with a stored
