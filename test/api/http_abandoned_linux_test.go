@@ -122,7 +122,7 @@ func TestALargeAbandonedWriteDoesNotLookNew(t *testing.T) {
 		require.NoError(t, conn.Close())
 		thaw()
 		synctest.Wait()
-		require.Equal(t, before, node.Published())
+		require.Equal(t, before, node.Published(), "an abandoned write is applied")
 	})
 }
 
@@ -150,7 +150,7 @@ func TestTheKernelReportsAnAbandonedWrite(t *testing.T) {
 	thaw()
 	_, err := io.ReadAll(conn)
 	require.NoError(t, err)
-	require.Equal(t, before, node.Published())
+	require.Equal(t, before, node.Published(), "an abandoned write is applied")
 }
 
 // http2Frame encodes a frame of RFC 9113, section 4.1.
@@ -200,7 +200,7 @@ func TestAWriteWhoseStreamIsResetIsDropped(t *testing.T) {
 	require.NoError(t, err)
 	thaw()
 	handlers.Wait()
-	require.Equal(t, before, node.Published())
+	require.Equal(t, before, node.Published(), "an abandoned write is applied")
 }
 
 func TestAPostStandsForTheMethodThatItNames(t *testing.T) {
