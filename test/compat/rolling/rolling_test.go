@@ -1,6 +1,7 @@
 //go:build e2e
 
-// Package rolling upgrades a real cluster of the oldest released commit, which it builds from git.
+// Package rolling builds the oldest released commit from git. It upgrades a real cluster of that
+// commit, and compares the cost of a put with it.
 package rolling
 
 import (
@@ -24,7 +25,7 @@ func TestMain(m *testing.M) { harness.Main(m) }
 const (
 	// released is the commit with format 6.
 	released = "20a70b00"
-	// idle exceeds the silence after which a node drops a connection. Old nodes send no pings.
+	// idle exceeds the timeout of a write, so that a leader could take the next one for late.
 	idle = 12 * time.Second
 )
 
@@ -41,7 +42,7 @@ func TestUpgradeUnderWrites(t *testing.T) {
 }
 
 // buildReleased returns the program of the released commit.
-func buildReleased(t *testing.T) string {
+func buildReleased(t testing.TB) string {
 	t.Helper()
 	git := func(args ...string) ([]byte, error) {
 		// CI runs as root in the checkout of another user.
@@ -81,15 +82,19 @@ func secured(t *testing.T, program string) *harness.Cluster {
 	return c
 }
 
+func startWith(c *harness.Cluster, program string) {
+	for _, n := range c.Nodes {
+		n.SetBinary(program)
+		n.Start()
+	}
+	c.WaitReady(testkit.Timeout)
+}
+
 // upgrade starts c with the old program, and replaces it node by node. The leader is number
 // leaderAt, counted from 0.
 func upgrade(t *testing.T, c *harness.Cluster, old string, leaderAt int) {
 	t.Helper()
-	for _, n := range c.Nodes {
-		n.SetBinary(old)
-		n.Start()
-	}
-	c.WaitReady(testkit.Timeout)
+	startWith(c, old)
 	var loads []*harness.Load
 	writeThrough := func(nodes ...*harness.Node) *harness.Load {
 		some := *c
