@@ -99,12 +99,18 @@ func TestAMissingTokenFileOfConsul(t *testing.T) {
 	exits(t, "import --from-consul "+testkit.Addr(t), 2, "CONSUL_HTTP_TOKEN_FILE: open")
 }
 
-// TestMovingServices copies services between the catalogs of real nodes. Both members have the name
-// of this machine.
+// TestMovingServices copies services between the catalogs of real nodes.
 func TestMovingServices(t *testing.T) {
 	testkit.Long(t)
 	t.Parallel()
-	from, to := start(t, nil, "--data-dir="+t.TempDir()), start(t, nil, "--data-dir="+t.TempDir())
+	named := func(name string) *testNode {
+		n := start(t, nil, "--data-dir="+t.TempDir(), "--node-name="+name)
+		testkit.Until(t, "the node to register itself", func() bool {
+			return strings.Contains(n.consul("GET", "catalog/services", ""), `"consul"`)
+		})
+		return n
+	}
+	from, to := named("k1"), named("k1-server")
 	state := filepath.Join(t.TempDir(), "copied.json")
 	copying := func(want string, args ...string) {
 		t.Helper()
@@ -121,11 +127,6 @@ func TestMovingServices(t *testing.T) {
 		require.JSONEq(t, want, got)
 		return got
 	}
-	for _, n := range []*testNode{from, to} {
-		testkit.Until(t, "the node to register itself", func() bool {
-			return strings.Contains(n.consul("GET", "catalog/services", ""), `"consul"`)
-		})
-	}
 	from.consul("PUT", "catalog/register", `{"Node":"db-host","Address":"10.0.0.9","NodeMeta":{"rack":"7"},
 		"Service":{"ID":"db-1","Service":"db","Port":5432,"Tags":["main"],"Weights":{"Passing":3,"Warning":1}},
 		"Checks":[{"CheckID":"ping","Status":"passing"},
@@ -133,23 +134,28 @@ func TestMovingServices(t *testing.T) {
 		"Definition":{"TCP":"10.0.0.9:5432","Interval":"10s"}}]}`)
 	from.consul("PUT", "agent/service/register",
 		`{"ID":"web-1","Name":"web","Port":80,"Check":{"TTL":"1h","Status":"passing"}}`)
-	copying("registered 2 service instances, 0 are unchanged\nregistered 1 node, 0 are unchanged\n")
+	copying("registered 2 service instances, 0 are unchanged\nregistered 2 nodes, 0 are unchanged\n")
 	require.Contains(t, same("health/service/db"), `"rack":"7"`)
 	require.Contains(t, to.consul("GET", "health/service/web?passing", ""), `"ID":"web-1"`)
-	const sameNode = "registered 0 nodes, 1 is unchanged\n"
-	copying("registered 0 service instances, 2 are unchanged\n" + sameNode)
+	const sameNodes = "registered 0 nodes, 2 are unchanged\n"
+	copying("registered 0 service instances, 2 are unchanged\n" + sameNodes)
+
+	namesake := named("k1")
+	exits(t, "import --from-consul "+from.url+" --http-addr "+namesake.url, exitFailed,
+		"node k1 with its services: a server of Konsul has this name")
+	require.JSONEq(t, `{"consul":[],"db":["main"]}`, namesake.consul("GET", "catalog/services", ""))
 
 	from.consul("PUT", "catalog/deregister", `{"Node":"db-host","CheckID":"up"}`)
 	from.consul("PUT", "agent/service/deregister/web-1", "")
 	const oneGone = "deleted in Consul but still here (see --delete): 1 service instance\n"
-	copying(oneGone + "registered 1 service instance, 0 are unchanged\n" + sameNode)
+	copying(oneGone + "registered 1 service instance, 0 are unchanged\n" + sameNodes)
 	require.NotContains(t, same("health/service/db"), `"up"`)
 
-	// Both nodes have the name of this machine. web-1 has moved from one to the other, and db-1 is
-	// gone.
+	// web-1 has moved to the server, and db-1 is gone.
 	to.consul("PUT", "agent/service/register", `{"ID":"web-1","Name":"web","Port":80}`)
 	from.consul("PUT", "catalog/deregister", `{"Node":"db-host","ServiceID":"db-1"}`)
-	copying(oneGone+"registered 0 service instances, 0 are unchanged, deregistered 1\n"+sameNode, "--delete")
+	copying("registered 0 service instances, 0 are unchanged, deregistered 2\n"+sameNodes, "--delete")
+	require.JSONEq(t, "[]", to.consul("GET", "catalog/service/web?filter=Node==k1", ""))
 	require.JSONEq(t, `{"consul":[],"web":[]}`, to.consul("GET", "catalog/services", ""))
 }
 

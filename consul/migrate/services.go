@@ -65,7 +65,7 @@ func (c *copier) nodes(ctx context.Context, sums map[string]map[string]uint64) e
 	if err != nil {
 		return err
 	}
-	want, err := c.from.readCatalog(ctx, func(in *instance) bool { return c.accept(in, members) }, skip)
+	want, err := c.from.readCatalog(ctx, c.accept, skip)
 	if err != nil {
 		return err
 	}
@@ -113,17 +113,14 @@ func (c *copier) members(ctx context.Context) (map[string]member, error) {
 	return members, nil
 }
 
-// accept prepares an instance of Consul, or reports it and returns false if it is part of the mesh.
-func (c *copier) accept(in *instance, members map[string]member) bool {
+// accept reports what Konsul lacks of an instance, and returns false if it is part of the mesh.
+func (c *copier) accept(in *instance) bool {
 	name := in.Node.text("Node")
 	if kind := in.Service.text("Kind"); kind != "" && kind != "typical" {
 		c.report.leave("proxies and gateways", in.Service.text("ID")+" on "+name)
 		return false
 	}
 	c.surveyChecks(in)
-	if members[strings.ToLower(name)].isServer() && in.Service.text("Address") == "" {
-		in.Service["Address"] = in.Node["Address"] // the server may have another
-	}
 	return true
 }
 
@@ -158,7 +155,14 @@ func (n *nodeCopy) run(ctx context.Context) error {
 		n.have = nil
 	}
 	if n.member.isServer() {
-		delete(n.want, nodeItself) // a server has its own address and checks
+		// Copies on a server would ignore the checks of their node in Consul. No pass could delete
+		// them either, because they look like the registrations of the server's own programs.
+		clear(n.sums)
+		if len(n.want) > 1 {
+			n.report.Refused.add(n.describe(nodeItself)+" with its services",
+				"a server of Konsul has this name: restart that server with another node.name")
+		}
+		return nil
 	}
 	if err := n.registerAll(ctx); err != nil {
 		return err
@@ -201,11 +205,7 @@ func (n *nodeCopy) registerAll(ctx context.Context) error {
 // can have removed it, or a host agent that came and left.
 func (n *nodeCopy) isUnchanged(id string) bool {
 	want, have := n.want[id], n.have[id]
-	if n.sums[id] != want.sum() {
-		return false
-	}
-	// On a server, the program may have moved over and registered itself under the same id.
-	return n.member.isServer() || (have != nil && maps.Equal(have.statuses, want.statuses))
+	return n.sums[id] == want.sum() && have != nil && maps.Equal(have.statuses, want.statuses)
 }
 
 // register also removes the checks that Consul no longer has: a registration keeps them, and a
@@ -239,7 +239,7 @@ func (n *nodeCopy) deregisterRest(ctx context.Context) error {
 		case n.have[id] == nil:
 			delete(n.sums, id)
 		case id != nodeItself && n.unread[n.have[id].service]:
-		case !n.mayDelete(), hasInstances, n.member.isServer():
+		case !n.mayDelete(), hasInstances:
 			n.counts(id).Gone++
 		default:
 			if err := n.put(ctx, "deregister", map[string]string{"Node": n.name, "ServiceID": id}); err != nil {
@@ -261,7 +261,7 @@ func (n *nodeCopy) put(ctx context.Context, action string, body any) error {
 	if n.o.DryRun {
 		return nil
 	}
-	if !n.verified && !n.member.isServer() {
+	if !n.verified {
 		var now struct{ Node struct{ ID string } }
 		if err := n.o.Catalog.getJSON(ctx, "/v1/catalog/node/"+n.name, &now); err != nil {
 			return err

@@ -14,6 +14,8 @@ import (
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/consul/migrate"
 	v1 "github.com/neogan74/konsul/consul/v1"
+	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/service"
 )
@@ -31,30 +33,37 @@ const webInstance = `[{
 		"ServiceID":"web","ServiceName":"web","ServiceTags":["a"],
 		"Type":"http","Interval":"10s","Timeout":"","ExposedPort":0,"Definition":{},"ModifyIndex":9}%s]}]`
 
-// withCatalog runs a test with a Consul that has the key a, web on N1, db on n2, and the node idle.
+// withCatalog runs a test of moveCatalog into an empty node.
 func withCatalog(t *testing.T, test func(t *testing.T, m *move, konsul *apitest.Server)) {
 	t.Helper()
 	bubble.Test(t, func(t *testing.T) {
-		frontend := func(svc *service.Service) api.Frontend { return v1.Frontend(svc, v1.Config{Datacenter: "dc1"}) }
-		s := apitest.Start(t, apitest.Config{Frontends: []apitest.Frontend{frontend}}, apitest.NewLocal(t), nil)
-		cfg := client.Config{Addresses: []string{s.HTTP.URL}, HTTPClient: s.HTTP.Client()}
-		to, err := client.New(cfg)
-		require.NoError(t, err)
-		catalog, err := migrate.CatalogOf(cfg)
-		require.NoError(t, err)
-		m := &move{t: t, from: newConsul(t), to: to}
-		m.o.Catalog = catalog
-		m.from.put("a", "1", 0)
-		maps.Copy(m.from.documents, map[string]string{
-			"catalog/nodes":      `[{"Node":"idle","Address":"10.0.0.3"}]`,
-			"health/state/any":   `[{"Node":"idle","CheckID":"disk","Status":"warning"}]`,
-			"catalog/services":   `{"consul":[],"web":[],"db":[]}`,
-			"health/service/web": fmt.Sprintf(webInstance, "passing", ""),
-			"health/service/db": `[{"Node":{"Node":"n2","Address":"10.0.0.2"},` +
-				`"Service":{"ID":"db","Service":"db","Port":5432}}]`,
-		})
-		test(t, m, s)
+		m, konsul := moveCatalog(t, apitest.NewLocal(t))
+		test(t, m, konsul)
 	})
+}
+
+// moveCatalog starts a Consul that has the key a, web on N1, db on n2, and the node idle.
+func moveCatalog(t *testing.T, local *apitest.Local) (*move, *apitest.Server) {
+	t.Helper()
+	frontend := func(svc *service.Service) api.Frontend { return v1.Frontend(svc, v1.Config{Datacenter: "dc1"}) }
+	s := apitest.Start(t, apitest.Config{Frontends: []apitest.Frontend{frontend}}, local, nil)
+	cfg := client.Config{Addresses: []string{s.HTTP.URL}, HTTPClient: s.HTTP.Client()}
+	to, err := client.New(cfg)
+	require.NoError(t, err)
+	catalog, err := migrate.CatalogOf(cfg)
+	require.NoError(t, err)
+	m := &move{t: t, from: newConsul(t), to: to}
+	m.o.Catalog = catalog
+	m.from.put("a", "1", 0)
+	maps.Copy(m.from.documents, map[string]string{
+		"catalog/nodes":      `[{"Node":"idle","Address":"10.0.0.3"}]`,
+		"health/state/any":   `[{"Node":"idle","CheckID":"disk","Status":"warning"}]`,
+		"catalog/services":   `{"consul":[],"web":[],"db":[]}`,
+		"health/service/web": fmt.Sprintf(webInstance, "passing", ""),
+		"health/service/db": `[{"Node":{"Node":"n2","Address":"10.0.0.2"},` +
+			`"Service":{"ID":"db","Service":"db","Port":5432}}]`,
+	})
+	return m, s
 }
 
 type counts = migrate.Counts
@@ -138,6 +147,23 @@ func TestUnusualServicesAndNodesAreCopiedOrReported(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, counts{Unchanged: 2, Deleted: 2}, r.Services)
 		require.JSONEq(t, `{".":[],"..":[],"%2F ?#":[]}`, read(konsul, "catalog/services"))
+	})
+}
+
+// By default, a server on one of Consul's machines has the name of that machine's node.
+func TestNoInstanceIsCopiedToAServer(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		local := apitest.NewLocal(t)
+		for _, name := range []string{"n1", "idle"} {
+			local.Apply0(&record.Node{Id: "id-" + name, Name: name, Address: "192.0.2.1", Member: true},
+				command.Type_TYPE_NODE_SET)
+		}
+		m, konsul := moveCatalog(t, local)
+		r, err := m.try(t.Context())
+		require.NoError(t, err)
+		require.Equal(t, []string{"node n1 with its services"}, namesIn(r.Refused))
+		require.Equal(t, counts{Copied: 1}, r.Services)
+		require.JSONEq(t, "[]", read(konsul, "health/service/web"))
 	})
 }
 

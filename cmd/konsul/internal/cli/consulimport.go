@@ -55,7 +55,7 @@ func addConsulImport(cmd *cobra.Command, f *kvFlags, o *client.ImportOptions) {
 		"cluster, and needs the permission `cluster: read`.\n\n" +
 		"Nodes that have a host agent are not copied, and finding them needs `checks:\n" +
 		"read`. --delete replaces such a node if its lease has expired and its Consul\n" +
-		"agent is alive. It never deletes services on the cluster's servers."
+		"agent is alive. The services of a node with a server's name are refused."
 	cmd.Example += "\n" +
 		"  konsul import --from-consul http://consul:8500 --with-acl --dry-run\n" +
 		"  konsul import --from-consul http://consul:8500 --state copied.json"
