@@ -147,7 +147,20 @@ konsul backup save --on-node first.snap >/dev/null
 [[ $(stat -c %U /var/lib/konsul/{data,backups/first.snap}) == $'konsul\nkonsul' ]]
 eventually logged konsul-host-agent info 'the host is in the catalog'
 [[ $(konsul kv get color --http-addr 127.0.0.1:8501) == blue ]]
+
+echo "a reload checks the files of the host agent, which keeps running"
+mkdir /etc/konsul/services
+agent_flags --config-dir /etc/konsul/services
+systemctl restart konsul-host-agent
+agent=$(property konsul-host-agent MainPID)
+echo 'service { name = "cache" prot = 1 }' >/etc/konsul/services/cache.hcl
+fails systemctl reload konsul-host-agent
+eventually logged konsul-host-agent err 'cache.hcl.*prot'
+sed -i s/prot/port/ /etc/konsul/services/cache.hcl
 systemctl reload konsul-host-agent
+eventually konsul service get cache
+[[ $(property konsul-host-agent MainPID) == "$agent" ]]
+rm -r /etc/konsul/services
 
 echo "the audit log is in the journal"
 eventually logged konsul info '^\{"time".*"color"'

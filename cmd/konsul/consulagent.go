@@ -57,6 +57,7 @@ type hostFlags struct {
 	withoutTokens               bool
 	leaveOnStop                 bool
 	scripts                     bool
+	checkOnly                   bool
 	isSet                       func(flag string) bool
 }
 
@@ -74,7 +75,9 @@ func hostAgentCommand(p program, notify func()) *cobra.Command {
 			"  konsul host-agent --servers k1,k2,k3 --cacert ca.pem --token-file host.token --config-dir /etc/consul.d",
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			notify()
+			if !f.checkOnly {
+				notify()
+			}
 			output := newLogOutput(p)
 			return output.finish(f.run(cmd.Context(), p, output))
 		},
@@ -104,6 +107,7 @@ func hostAgentCommand(p program, notify func()) *cobra.Command {
 	f.secure.Register(flags)
 	flags.StringVar(&f.log.Level, "log-level", "info", "trace, debug, info, warn or error")
 	flags.StringVar(&f.log.Format, "log-format", "text", "text or json")
+	flags.BoolVar(&f.checkOnly, "check", false, "check the flags and their files, and exit; the agent may be running")
 	flags.SortFlags = false
 	cmd.AddCommand(hostImportCommand())
 	return cmd
@@ -114,6 +118,9 @@ func (f *hostFlags) run(ctx context.Context, p program, output logOutput) error 
 	settings, err := f.settings()
 	if err := cmp.Or(f.complete(), f.completeListeners(), f.checkExposure(), err); err != nil {
 		return &cli.ExitError{Code: exitUsage, Err: err}
+	}
+	if f.checkOnly {
+		return hostagent.Check(f.Config, settings)
 	}
 	f.Network.Addresses = net.InterfaceAddrs
 	if f.Address == "" {

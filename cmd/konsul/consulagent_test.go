@@ -3,13 +3,17 @@
 package main
 
 import (
+	"fmt"
+	"net"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/neogan74/konsul/consul/catalog"
 	"github.com/neogan74/konsul/internal/testkit"
 )
 
@@ -34,6 +38,32 @@ func TestAHostAgentRefusesExposedTokenFiles(t *testing.T) {
 			assert.NotContains(t, err.Error(), "s3cr3t")
 		}
 	}
+}
+
+func TestCheckingTheFilesOfAHostAgent(t *testing.T) {
+	t.Parallel()
+	taken, err := net.Listen("tcp", "127.0.0.1:0") // as by the running agent
+	require.NoError(t, err)
+	defer taken.Close()
+	dir := t.TempDir()
+	data, file := filepath.Join(dir, "data"), filepath.Join(dir, "web.hcl")
+	check := "host-agent --check --dns-addr= --servers " + testkit.Addr(t) + " --http-addr " + taken.Addr().String() +
+		" --data-dir " + data + " --config-dir " + dir
+	define := func(text string) { require.NoError(t, os.WriteFile(file, []byte(text), 0o644)) }
+
+	define(`service { name = "web" port = 80 }`)
+	require.Empty(t, exits(t, check, 0, ""))
+	exits(t, check+" --token-file "+filepath.Join(dir, "none"), exitUsage, "--token-file")
+	exits(t, check+" --cacert "+file, exitUsage, file)
+	define(`service { name = "web" prot = 80 }`)
+	exits(t, check, exitUsage, `web.hcl:1: unknown key "prot"`)
+	var many strings.Builder
+	for i := range catalog.MaxHostRecords + 1 {
+		fmt.Fprintf(&many, "services { name = \"s%d\" }\n", i)
+	}
+	define(many.String())
+	exits(t, check, exitFailed, "a host may have at most")
+	require.NoDirExists(t, data)
 }
 
 func TestClientCertificatesNeedAChoiceAboutPlainHTTP(t *testing.T) {

@@ -81,15 +81,20 @@ func TestTheUnitRestartsAfterACrash(t *testing.T) {
 
 // The script deploy/test-package.sh runs the units under systemd, but only at night.
 func TestTheUnitsWaitForTheStartAndCheckBeforeAReload(t *testing.T) {
-	agent, err := os.ReadFile("../../deploy/konsul-host-agent.service")
-	require.NoError(t, err)
-	require.Contains(t, string(agent), "\nType=notify\n")
-	node, err := os.ReadFile("../../deploy/konsul.service")
-	require.NoError(t, err)
-	require.Subset(t, strings.Split(string(node), "\n"), []string{"Type=notify", "TimeoutStartSec=infinity"})
-	command := regexp.MustCompile(`(?m)^ExecStart=(.*)$`).FindStringSubmatch(string(node))[1]
-	firstReload := regexp.MustCompile(`(?m)^ExecReload=.*$`).FindString(string(node))
-	require.Contains(t, firstReload, command+" --print-config")
+	for _, c := range []struct {
+		unit, check string
+		settings    []string
+	}{
+		{"konsul.service", " --print-config", []string{"Type=notify", "TimeoutStartSec=infinity"}},
+		{"konsul-host-agent.service", " --check", []string{"Type=notify"}},
+	} {
+		text, err := os.ReadFile("../../deploy/" + c.unit)
+		require.NoError(t, err)
+		require.Subset(t, strings.Split(string(text), "\n"), c.settings, c.unit)
+		command := regexp.MustCompile(`(?m)^ExecStart=(.*)$`).FindStringSubmatch(string(text))[1]
+		firstReload := regexp.MustCompile(`(?m)^ExecReload=.*$`).FindString(string(text))
+		require.Contains(t, firstReload, command+c.check)
+	}
 }
 
 // The unit makes the other directories read-only, so a page that lets the reader choose one must

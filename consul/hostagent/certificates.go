@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/neogan74/konsul/internal/security/certs"
 	"github.com/neogan74/konsul/internal/security/expiry"
 	"github.com/neogan74/konsul/internal/security/pemfile"
 )
@@ -38,12 +39,12 @@ func readSource(use, flag string, file *pemfile.File) expiry.Source {
 }
 
 // reloadCertificates reads all files with certificates, and returns their problems.
-func (a *Agent) reloadCertificates() (err error) {
-	if a.certificates != nil {
-		a.certificates.Reload()
-		err = a.certificates.Problem()
+func reloadCertificates(https *certs.Files, all expiry.Monitor) (err error) {
+	if https != nil {
+		https.Reload()
+		err = https.Problem()
 	}
-	for _, source := range a.expiry() {
+	for _, source := range all() {
 		if source.Err != nil {
 			err = errors.Join(err, fmt.Errorf("reading %s failed: %w", source.Name, source.Err))
 		}

@@ -57,6 +57,11 @@ func (d *draft) define(files *v1.Definitions) error {
 	return nil
 }
 
+// checkLimits returns an error if the records would not fit into an empty store.
+func (d *draft) checkLimits() error {
+	return usageOf((&store{node: d.node}).records(d.State), d.sources).check(new(usage))
+}
+
 // defineInstance registers an instance of a file. It keeps the checks that requests have added,
 // including its maintenance.
 func (d *draft) defineInstance(defined *record.Service, token string) error {

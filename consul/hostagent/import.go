@@ -51,8 +51,7 @@ func (im Import) Run() (*v1.Definitions, error) {
 	if err := d.define(files); err != nil {
 		return nil, err
 	}
-	records := (&store{node: node}).records(d.State)
-	if err := usageOf(records, d.sources).check(new(usage)); err != nil {
+	if err := d.checkLimits(); err != nil {
 		return nil, err
 	}
 	if im.DryRun {
@@ -62,7 +61,7 @@ func (im Import) Run() (*v1.Definitions, error) {
 	if err != nil {
 		return nil, fmt.Errorf("opening the data directory (--data-dir): %w", err)
 	}
-	err = s.file.save(records, d.sources)
+	err = s.file.save(s.records(d.State), d.sources)
 	// Root runs the import to read Consul's files, but the agent must be able to open the result.
 	ownerErr := filesys.InheritOwner(im.DataDir, filepath.Join(im.DataDir, lockName), path)
 	return all, errors.Join(cmp.Or(err, ownerErr), s.file.lock.Close())

@@ -1,6 +1,7 @@
 package hostagent
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	"github.com/neogan74/konsul/client/apicall"
 	v1 "github.com/neogan74/konsul/consul/v1"
 	"github.com/neogan74/konsul/internal/fair"
+	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
 // maxReportedProblems bounds the problems of definitions in the log and in a response.
@@ -39,7 +41,7 @@ func (a *Agent) Reload(ctx context.Context) (problems []string, err error) {
 	}
 	defer a.reloading.Release(slot)
 
-	certificateErr := a.reloadCertificates()
+	certificateErr := reloadCertificates(a.certificates, a.expiry)
 	settings, err := a.readSettings()
 	if err == nil {
 		err = a.apply(settings)
@@ -54,6 +56,16 @@ func (a *Agent) Reload(ctx context.Context) (problems []string, err error) {
 		return nil, fmt.Errorf("the definitions and tokens are reloaded, but %w", certificateErr)
 	}
 	return firstProblems(settings.Definitions), nil
+}
+
+// Check returns the errors that Reload would find in the files. It opens no port and does not read
+// the data directory, so it counts only the files' records against the limits of a host.
+func Check(cfg Config, settings Settings) error {
+	d := emptyDraft(&record.Node{Id: cfg.Name, Name: cfg.Name})
+	if err := cmp.Or(d.define(settings.Definitions), d.checkLimits()); err != nil {
+		return fmt.Errorf("the definitions: %w", err)
+	}
+	return reloadCertificates(cfg.Certificates, monitorCertificates(cfg))
 }
 
 // apply uses new settings, and reports the parts that have no effect. After an error the old
