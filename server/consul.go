@@ -8,6 +8,7 @@ import (
 	"github.com/neogan74/konsul/consul/aclrules"
 	v1 "github.com/neogan74/konsul/consul/v1"
 	"github.com/neogan74/konsul/service"
+	"github.com/neogan74/konsul/service/registry/checks"
 )
 
 // This is the only file of the package that imports consul/.
@@ -28,5 +29,6 @@ func (s *Server) withConsul(
 		Revision:      s.revision,
 		DNSDomain:     s.cfg.DNS.Domain,
 		Gatherer:      metrics,
+		Probe:         checks.NewOnce().Succeed,
 	}))
 }

@@ -40,6 +40,9 @@ type Store interface {
 // node-local ids. They need write access to each service that they change, and checks: write for a
 // check of the node and for a check that cannot be confined.
 type Agent struct {
+	// Probe lets a registration find out whether the instance that it would replace still runs.
+	// Without it, no check runs. Set it before the first operation.
+	Probe Probe
 	store Store
 	log   hclog.Logger
 }
@@ -66,7 +69,8 @@ func (a *Agent) RequireAgent(ctx context.Context, c *request.Caller, level acl.L
 
 // RegisterLocal registers an instance on the agent, or replaces the one with its id. An empty
 // address means the caller's host. Checks that are registered again keep their state. The other
-// checks of the old instance remain, and so does its maintenance, unless replaceChecks is set.
+// checks of the old instance remain, and so does its maintenance, unless replaceChecks is set. On
+// the shared node it refuses to replace an instance that provably runs on another host.
 func (a *Agent) RegisterLocal(
 	ctx context.Context, c *request.Caller, instance *record.Service, replaceChecks bool,
 ) error {
@@ -83,7 +87,11 @@ func (a *Agent) RegisterLocal(
 		if err != nil {
 			return err
 		}
-		return e.Register(registered, keep)
+		evidence := checksOfOtherHost(c, a.store.NodeID(), old, registered)
+		if err := e.Register(registered, keep); err != nil {
+			return err
+		}
+		return a.refuseIfRunning(ctx, old, evidence) // only now is the caller known to have access to old
 	})
 	if err == nil {
 		a.logMove(old, registered)
@@ -196,14 +204,4 @@ func (a *Agent) MaintainNode(ctx context.Context, c *request.Caller, m registrys
 	return a.store.Edit(ctx, c, func(e *edit.Edit) error {
 		return e.MaintainNode(a.AgentOf(c), m)
 	})
-}
-
-// logMove warns if a registration on the shared node has changed the address of an instance.
-// A refusal would be wrong: a second host with the id looks the same as an instance that has moved.
-func (a *Agent) logMove(old, s *record.Service) {
-	if s.Node == record.SharedNode && old != nil && old.Address != s.Address {
-		a.log.Warn("a remote registration replaced an instance with another address; "+
-			"if both hosts use this id, give each its own or run `konsul host-agent` on them",
-			"service", s.Name, "id", registrystate.ServiceID(s), "old_address", old.Address, "address", s.Address)
-	}
 }

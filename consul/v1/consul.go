@@ -37,6 +37,8 @@ type Config struct {
 	DNSDomain string
 	// Gatherer has the node's metrics; nil = none.
 	Gatherer prometheus.Gatherer
+	// Probe is that of a server's catalog.Agent.
+	Probe catalog.Probe
 }
 
 // node has what the endpoints of both servers and host agents ask about the process that serves

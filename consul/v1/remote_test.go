@@ -1,9 +1,11 @@
 package v1_test
 
 import (
+	"context"
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 
@@ -12,6 +14,7 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
+	v1 "github.com/neogan74/konsul/consul/v1"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/service"
 )
@@ -114,4 +117,55 @@ func TestASecondHostWithAnIDIsLogged(t *testing.T) {
 	}
 	require.Equal(t, 1, strings.Count(log.String(), "konsul host-agent"), log.String())
 	require.Contains(t, log.String(), "old_address=203.0.113.9 address=203.0.113.10")
+}
+
+func TestARunningInstanceKeepsItsID(t *testing.T) {
+	t.Parallel()
+	const first, second, proxy = "203.0.113.9", "203.0.113.10", "203.0.113.1"
+	at := func(address, check string) string {
+		return `{"Name":"web","ID":"web-80","Address":"` + address + `","Checks":[` + check + `]}`
+	}
+	tcp := func(host string) string { return `{"TCP":"` + host + `:80","Interval":"10s"}` }
+	own := at("", tcp("localhost"))
+	running := []string{first + ":80", "a:80", "db:80"}
+	for name, c := range map[string]struct {
+		old, from, body string
+		header          []string
+		replaces        bool
+	}{
+		"a second host":             {old: own, from: second, body: own},
+		"a second host by its name": {old: at("a", tcp("a")), from: second, body: at("b", tcp("b"))},
+		"behind a proxy":            {old: own, from: proxy, body: at("b", ""), header: forwarded},
+		"a move":                    {old: at("gone", tcp("gone")), from: second, body: own, replaces: true},
+		"a move with a dependency": {
+			old: at("gone", tcp("db")+","+tcp("gone")), from: second, body: own, replaces: true,
+		},
+		"the same address": {old: at("a", tcp("a")), from: second, body: at("a", `{"TTL":"1m"}`), replaces: true},
+		"the same target":  {old: at("gone", tcp("db")), from: second, body: at("b", tcp("db")), replaces: true},
+		"the same host":    {old: own, from: first, body: at("a", tcp("a")), replaces: true},
+		"only a TTL":       {old: at("a", `{"TTL":"1m","Status":"passing"}`), from: second, body: own, replaces: true},
+	} {
+		probe := func(_ context.Context, checks []*record.Check) bool {
+			fails := func(c *record.Check) bool { return !slices.Contains(running, c.Target) }
+			return !slices.ContainsFunc(checks, fails)
+		}
+		frontend := func(svc *service.Service) api.Frontend { return v1.Frontend(svc, v1.Config{Probe: probe}) }
+		s := apitest.New(apitest.Config{Frontends: []apitest.Frontend{frontend}}, apitest.NewLocal(t), nil)
+		register := func() *httptest.ResponseRecorder {
+			return sendFrom(s, c.from, "/v1/agent/service/register", c.body, c.header...)
+		}
+		stored := func() string { return sendFrom(s, first, "/v1/health/service/web", "").Body.String() }
+		require.Equal(t, 200, sendFrom(s, first, "/v1/agent/service/register", c.old).Code, name)
+		before := stored()
+		w := register()
+		if !c.replaces {
+			require.Equal(t, 400, w.Code, name)
+			require.Contains(t, w.Body.String(), "give each instance its own ID", name)
+			require.Equal(t, before, stored(), name)
+			require.Equal(t, 200, sendFrom(s, c.from, "/v1/agent/service/deregister/web-80", " ").Code, name)
+			w = register()
+		}
+		require.Equal(t, 200, w.Code, "%s: %s", name, w.Body)
+		require.NotEqual(t, before, stored(), name)
+	}
 }

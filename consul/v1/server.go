@@ -14,6 +14,7 @@ import (
 // Frontend returns the API of a server for api.New.
 func Frontend(svc *service.Service, cfg Config) api.Frontend {
 	ops := catalog.NewServer(svc)
+	ops.Probe = cfg.Probe
 	f := newFrontend(serverNode{svc}, svc.Registry.Reader, ops.Agent, cfg)
 	f.addAgent()
 	add := func(method, pattern string, p permission.Permission, serve func(serverCall) error) *api.Route {
