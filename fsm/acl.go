@@ -42,6 +42,8 @@ func applyACL(tx *entryTx, m *command.Acl) (*command.Result, error) {
 		return deleteLoginRule(tx, all, m.Id)
 	case command.Acl_LOGIN:
 		return login(tx, all, m)
+	case command.Acl_SET_SIGN_IN_KEY:
+		return setSignInKey(tx, m)
 	case command.Acl_SIGN_OUT:
 		return signOut(tx, m)
 	case command.Acl_LIMIT_TOKENS:
@@ -224,6 +226,7 @@ func takenToken(tx *entryTx, m *command.Acl) (*command.Result, error) {
 }
 
 func addToken(tx *entryTx, all *record.Acl, m *command.Acl, t *record.AclToken) (*command.Result, error) {
+	t.SignInKey = m.SignInKey
 	t.CreateIndex, t.ModifyIndex = tx.Index(), tx.Index()
 	t.Time, t.Author = tx.stamp.Wall, tx.author
 	if m.Step != command.Acl_CREATE_TOKEN {
@@ -255,7 +258,7 @@ func updateToken(tx *entryTx, m *command.Acl) (*command.Result, error) {
 func rotateToken(tx *entryTx, m *command.Acl) (*command.Result, error) {
 	var name string
 	res, err := changeToken(tx, m.Id, func(t *record.AclToken) {
-		t.Sha256 = m.Sha256
+		t.Sha256, t.SignInKey = m.Sha256, m.SignInKey
 		name = t.Name
 	})
 	if err != nil || res.Code != command.Result_OK {
@@ -279,6 +282,19 @@ func changeToken(tx *entryTx, id string, change func(*record.AclToken)) (*comman
 	res := resultOf(tx, command.Result_OK)
 	res.CreateIndex = t.CreateIndex
 	return res, setRecord(tx, stored, t)
+}
+
+// setSignInKey keeps the modify index, as signOut does.
+func setSignInKey(tx *entryTx, m *command.Acl) (*command.Result, error) {
+	stored, t := keys.ACLTokenKey(m.Id), new(record.AclToken)
+	if _, err := tx.read(stored, t); err != nil {
+		return nil, err
+	}
+	if !bytes.Equal(t.Sha256, m.Sha256) {
+		return refuseACL(tx, command.Result_ACL_NOT_FOUND, m.Id)
+	}
+	t.SignInKey = m.SignInKey
+	return resultOf(tx, command.Result_OK), setRecord(tx, stored, t)
 }
 
 // signOut keeps the modify index, on which the writes of the token's other users depend.
@@ -308,22 +324,6 @@ func deleteToken(tx *entryTx, all *record.Acl, id string) (*command.Result, erro
 		err = markRevoked(tx, removed.Name)
 	}
 	return resultOf(tx, command.Result_OK), err
-}
-
-// markRevoked records that the present sessions of an owner must end. An owner may have more
-// sessions than one entry can end, so the leader ends them afterwards (service/registry/reconcile).
-// The index in the marker spares the sessions that a later token with the same name creates.
-func markRevoked(tx *entryTx, owner string) error {
-	marker := keys.RevokedKey(owner)
-	if err := tx.lease(marker, int64(command.RevokedFor)); err != nil {
-		return err
-	}
-	lease, _, err := tx.Lease(marker)
-	if err != nil {
-		return err
-	}
-	lease.RevokedAt = tx.Index()
-	return setRecord(tx, marker, lease)
 }
 
 // removeToken removes a token with its entry in the index of deadlines, and returns it; nil if

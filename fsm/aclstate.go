@@ -260,6 +260,8 @@ func (r *aclRecords) set(stored, value []byte) error {
 		rule.LastChange = acl.LastChange{Time: record.WallTime(saved.Time), Author: saved.Author}
 		r.LoginRules[name] = rule
 		return nil
+	case keys.KindACLRevocations: // they decide on no request
+		return nil
 	default:
 		var t record.AclToken
 		if err := keys.DecodeAt(stored, value, &t); err != nil {
@@ -269,7 +271,7 @@ func (r *aclRecords) set(stored, value []byte) error {
 			ID: name, Name: t.Name, Description: t.Description, Policies: t.Policies, Expires: t.Deadline,
 			JWTHash: t.JwtHash, ClaimsHash: t.ClaimsHash, CreateIndex: t.CreateIndex, ModifyIndex: t.ModifyIndex,
 			LastChange: acl.LastChange{Time: record.WallTime(t.Time), Author: t.Author},
-			SignedOut:  t.SignedOut, WallDeadline: record.WallTime(t.WallDeadline),
+			SignInKey:  t.SignInKey, SignedOut: t.SignedOut, WallDeadline: record.WallTime(t.WallDeadline),
 		}
 		if copy(token.Hash[:], t.Sha256) != sha256.Size {
 			return fmt.Errorf("record %q: a hash of %d bytes", stored, len(t.Sha256))

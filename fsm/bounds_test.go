@@ -95,7 +95,7 @@ var (
 	// ofACL is for changes of policies, tokens and login rules. They may read all tokens, and the
 	// change of a login rule removes the rule's tokens with their deadlines.
 	ofACL = bounds{
-		records: 8 + 2*command.MaxTokens + 2*acl.MaxDenied,
+		records: 8 + 2*command.MaxTokens + 3*acl.MaxDenied,
 		writes:  2*command.MaxRulesBytes + 128*command.MaxTokens,
 		memory:  256 << 20,
 		result:  512,

@@ -205,3 +205,32 @@ func BenchmarkRevokeLoginRule(b *testing.B) {
 		b.StartTimer()
 	}
 }
+
+func TestAGroupKeepsItsNewestRevocations(t *testing.T) {
+	m := New(t)
+	m.Do(Raise())
+	stored, _ := keys.RevocationsOf("0")
+	var want []uint64
+	for i := 0; len(want) <= acl.MaxRevocations; i++ {
+		name := fmt.Sprint(i)
+		if group, hash := keys.RevocationsOf(name); bytes.Equal(group, stored) {
+			want = append(want, hash)
+			for range 2 {
+				access(m, 1, tokenOf(name, 0))
+				access(m, 1, &command.Acl{Step: command.Acl_DELETE_TOKEN, Id: name})
+			}
+		}
+	}
+	mustBeSound(t, backupOf(t, m))
+	view, err := m.DB.View()
+	require.NoError(t, err)
+	defer view.Close()
+	var group record.AclRevocations
+	_, err = keys.Read(view, stored, &group)
+	require.NoError(t, err)
+	var got []uint64
+	for _, name := range group.Names {
+		got = append(got, name.Hash)
+	}
+	require.Equal(t, want[1:], got)
+}

@@ -172,7 +172,7 @@ func wantNothingLeft(t *testing.T, m *Machine) {
 	left := Dump(t, m.DB, m.DB.Published())
 	left = slices.DeleteFunc(left, func(line string) bool { // these stay
 		return strings.HasPrefix(line, "sys:backups ") || strings.HasPrefix(line, "sys:acl ") ||
-			strings.HasPrefix(line, "evt: ")
+			strings.HasPrefix(line, "sys:acl-revoked:") || strings.HasPrefix(line, "evt: ")
 	})
 	if len(left) != 0 {
 		t.Fatalf("left behind: %q", left)

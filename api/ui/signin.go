@@ -39,12 +39,17 @@ func signInPage(c *call) error { return c.render(http.StatusOK, "sign-in", data{
 
 // signIn also works without a leader, when an operator needs the console most.
 func signIn(c *call) error {
-	sealed, err := c.ui.svc.Tokens.SignIn(c.Context(), c.Caller(), strings.TrimSpace(c.get("secret")))
+	sealed, shared, err := c.ui.svc.Tokens.SignIn(c.Context(), c.Caller(), strings.TrimSpace(c.get("secret")))
 	if err != nil {
 		return err
 	}
 	c.ui.setCookie(c.Request, sealed, 0)
-	return c.done(nil, c.ui.home(c.Caller()), "You are signed in.")
+	message := "You are signed in."
+	if !shared {
+		message = "You are signed in on this node only, because the cluster has no leader or is being upgraded.\n" +
+			"Sign in again afterwards."
+	}
+	return c.done(nil, c.ui.home(c.Caller()), message)
 }
 
 // signOut removes the cookie even if the cluster cannot record the sign-out.

@@ -15,6 +15,7 @@ import (
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/logformat"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/internal/testkit"
@@ -50,7 +51,10 @@ func TestASignInIsValidOnEveryNodeUntilItEnds(t *testing.T) {
 			x.l.ChangeACL(t, &command.Acl{Step: command.Acl_DELETE_TOKEN, Id: x.id})
 		},
 		"rotation": func(t *testing.T, x setup) {
-			x.l.ChangeACL(t, &command.Acl{Step: command.Acl_ROTATE_TOKEN, Id: x.id, Sha256: make([]byte, 32)})
+			secret, hash := acl.NewSecret()
+			x.l.ChangeACL(t, &command.Acl{
+				Step: command.Acl_ROTATE_TOKEN, Id: x.id, Sha256: hash[:], SignInKey: acl.SignInKey(secret),
+			})
 		},
 		"expiry":   func(_ *testing.T, x setup) { x.l.Sleep(25 * time.Hour) },
 		"12 hours": func(*testing.T, setup) { time.Sleep(12 * time.Hour) },
@@ -145,6 +149,23 @@ func TestSigningInAndOutWithoutALeader(t *testing.T) {
 	out := post(s, "/sign-out", "", "Cookie", cookie).Want(200)
 	require.Contains(t, out.Header.Get("Set-Cookie"), "Max-Age=0")
 	require.Contains(t, string(out.Body), "may stay valid for up to 12 hours")
+}
+
+func TestASignInWithoutALeaderIsValidOnOtherNodesIfTheTokenHasItsKey(t *testing.T) {
+	l := apitest.NewLocal(t)
+	l.Apply0(&command.FormatRaise{Format: logformat.V7}, command.Type_TYPE_FORMAT_RAISE)
+	first, second, withLeader := serveWithTokens(t, alone{l}), serveWithTokens(t, alone{l}), serveWithTokens(t, l)
+	created := withLeader.Post("/acl/bootstrap", "").Want(201).String("secret")
+	second.Get("/ui/keys", "Cookie", cookieFor(t, first, created)).Want(200)
+
+	given, _ := l.Token(t, writesKeys, 0)
+	require.Contains(t, string(post(first, "/sign-in", "secret="+given).Body), "on this node only")
+	cookie := cookieFor(t, first, given)
+	require.Equal(t, 401, second.Get("/ui/keys", "Cookie", cookie).Status)
+	require.Contains(t, string(post(second, "/sign-out", "", "Cookie", cookie).Body), "may stay valid")
+
+	require.Equal(t, "You are signed in.", string(post(withLeader, "/sign-in", "secret="+given).Body))
+	second.Get("/ui/keys", "Cookie", cookie).Want(200)
 }
 
 func TestASignOutThatCannotBeAuditedRemovesTheCookie(t *testing.T) {

@@ -139,7 +139,7 @@ func TestASignInAndAFormAreAuditedOnceWithTheirToken(t *testing.T) {
 		b, err := os.ReadFile(file)
 		require.NoError(t, err)
 		caller := `"token":"` + id + `","name":"` + id + `","client":"127.0.0.1","method":"POST",`
-		require.Contains(t, string(b), caller+`"route":"/ui/sign-in","status":200`)
+		require.Contains(t, string(b), caller+`"route":"/ui/sign-in","what":["`+id+`"],"status":200`)
 		require.Contains(t, string(b), caller+`"route":"/ui/keys/save","what":["k"]`)
 		require.Equal(t, 2, strings.Count(string(b), "\n"))
 		require.NotContains(t, string(b), secret)

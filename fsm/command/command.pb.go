@@ -425,6 +425,9 @@ const (
 	// LIMIT_TOKENS shortens the lives of tokens. It has no id, does not count as a change
 	// of the tokens, and skips those that do not exist or never expire.
 	Acl_LIMIT_TOKENS Acl_Step = 13
+	// SET_SIGN_IN_KEY stores sign_in_key, or fails with ACL_NOT_FOUND unless the token has the
+	// secret sha256. It does not count as a change of the token.
+	Acl_SET_SIGN_IN_KEY Acl_Step = 14
 )
 
 // Enum value maps for Acl_Step.
@@ -444,6 +447,7 @@ var (
 		11: "LOGIN",
 		12: "SIGN_OUT",
 		13: "LIMIT_TOKENS",
+		14: "SET_SIGN_IN_KEY",
 	}
 	Acl_Step_value = map[string]int32{
 		"STEP_UNSPECIFIED":  0,
@@ -460,6 +464,7 @@ var (
 		"LOGIN":             11,
 		"SIGN_OUT":          12,
 		"LIMIT_TOKENS":      13,
+		"SET_SIGN_IN_KEY":   14,
 	}
 )
 
@@ -2493,6 +2498,8 @@ type Acl struct {
 	SignIn int64 `protobuf:"varint,15,opt,name=sign_in,json=signIn,proto3" json:"sign_in,omitempty"`
 	// limits are for LIMIT_TOKENS.
 	Limits []*TokenLimit `protobuf:"bytes,16,rep,name=limits,proto3" json:"limits,omitempty"`
+	// sign_in_key is as in acl.Token. A step that sets a secret may have it.
+	SignInKey []byte `protobuf:"bytes,17,opt,name=sign_in_key,json=signInKey,proto3" json:"sign_in_key,omitempty"`
 	// The other fields are for LOGIN. rule_index is the modify index of the rule that has accepted the
 	// JWT, and replaces has the ids of the tokens that make room. The hashes are as in acl.Token.
 	RuleIndex     uint64   `protobuf:"varint,10,opt,name=rule_index,json=ruleIndex,proto3" json:"rule_index,omitempty"`
@@ -2613,6 +2620,13 @@ func (x *Acl) GetSignIn() int64 {
 func (x *Acl) GetLimits() []*TokenLimit {
 	if x != nil {
 		return x.Limits
+	}
+	return nil
+}
+
+func (x *Acl) GetSignInKey() []byte {
+	if x != nil {
+		return x.SignInKey
 	}
 	return nil
 }
@@ -3386,7 +3400,7 @@ const file_fsm_command_command_proto_rawDesc = "" +
 	"\fBackupMarker\x12\x12\n" +
 	"\x04full\x18\x01 \x01(\x04R\x04full\x12\x16\n" +
 	"\x06random\x18\x05 \x01(\rR\x06random\x12\x1a\n" +
-	"\btimeline\x18\x06 \x01(\rR\btimeline\"\xdf\x05\n" +
+	"\btimeline\x18\x06 \x01(\rR\btimeline\"\x94\x06\n" +
 	"\x03Acl\x12/\n" +
 	"\x04step\x18\x01 \x01(\x0e2\x1b.konsul.command.v1.Acl.StepR\x04step\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12 \n" +
@@ -3399,14 +3413,15 @@ const file_fsm_command_command_proto_rawDesc = "" +
 	"\x04name\x18\t \x01(\tR\x04name\x12!\n" +
 	"\fdenied_names\x18\x0e \x03(\tR\vdeniedNames\x12\x17\n" +
 	"\asign_in\x18\x0f \x01(\x03R\x06signIn\x125\n" +
-	"\x06limits\x18\x10 \x03(\v2\x1d.konsul.command.v1.TokenLimitR\x06limits\x12\x1d\n" +
+	"\x06limits\x18\x10 \x03(\v2\x1d.konsul.command.v1.TokenLimitR\x06limits\x12\x1e\n" +
+	"\vsign_in_key\x18\x11 \x01(\fR\tsignInKey\x12\x1d\n" +
 	"\n" +
 	"rule_index\x18\n" +
 	" \x01(\x04R\truleIndex\x12\x1a\n" +
 	"\breplaces\x18\v \x03(\tR\breplaces\x12\x19\n" +
 	"\bjwt_hash\x18\f \x01(\x06R\ajwtHash\x12\x1f\n" +
 	"\vclaims_hash\x18\r \x01(\x06R\n" +
-	"claimsHash\"\xf7\x01\n" +
+	"claimsHash\"\x8c\x02\n" +
 	"\x04Step\x12\x14\n" +
 	"\x10STEP_UNSPECIFIED\x10\x00\x12\x0e\n" +
 	"\n" +
@@ -3423,7 +3438,8 @@ const file_fsm_command_command_proto_rawDesc = "" +
 	"\x12\t\n" +
 	"\x05LOGIN\x10\v\x12\f\n" +
 	"\bSIGN_OUT\x10\f\x12\x10\n" +
-	"\fLIMIT_TOKENS\x10\r\".\n" +
+	"\fLIMIT_TOKENS\x10\r\x12\x13\n" +
+	"\x0fSET_SIGN_IN_KEY\x10\x0e\".\n" +
 	"\n" +
 	"TokenLimit\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x10\n" +

@@ -187,6 +187,10 @@ var golden = map[string]struct {
 		nil, command.Type_TYPE_ACL,
 		&command.Acl{Step: command.Acl_LIMIT_TOKENS, Limits: []*command.TokenLimit{{Id: "t-1", Ttl: 60e9}}},
 	},
+	"acl-sign-in-key": {
+		nil, command.Type_TYPE_ACL,
+		&command.Acl{Step: command.Acl_SET_SIGN_IN_KEY, Id: "t-1", Sha256: someHash, SignInKey: someHash},
+	},
 	"acl-sign-out": {nil, command.Type_TYPE_ACL, &command.Acl{Step: command.Acl_SIGN_OUT, Id: "t-1", SignIn: 18e17}},
 	"bulk": {nil, command.Type_TYPE_BULK, &command.Bulk{Parts: []*command.Txn{
 		{Then: []*command.Op{set("a", "1")}},

@@ -2,6 +2,7 @@ package command
 
 import (
 	"cmp"
+	"crypto/ed25519"
 	"crypto/sha256"
 	"fmt"
 	"slices"
@@ -21,6 +22,10 @@ func (m *Acl) validate() error {
 	if err := checkText("description", m.Description, MaxDescriptionLen); err != nil {
 		return err
 	}
+	hasKey := len(m.SignInKey) > 0 || m.Step == Acl_SET_SIGN_IN_KEY
+	if hasKey && len(m.SignInKey) != ed25519.PublicKeySize {
+		return &InvalidError{Field: "sign_in_key", Problem: "is not a public key of Ed25519"}
+	}
 	switch m.Step {
 	case Acl_SET_POLICY:
 		return m.validatePolicy()
@@ -34,7 +39,7 @@ func (m *Acl) validate() error {
 		return cmp.Or(m.validateLoginRule(), m.checkDeniedNames(), m.checkPolicies())
 	case Acl_UPDATE_TOKEN:
 		return m.checkPolicies()
-	case Acl_ROTATE_TOKEN, Acl_BOOTSTRAP:
+	case Acl_ROTATE_TOKEN, Acl_BOOTSTRAP, Acl_SET_SIGN_IN_KEY:
 		return m.checkSecret()
 	case Acl_SIGN_OUT:
 		if m.SignIn <= 0 {

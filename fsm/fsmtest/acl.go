@@ -23,13 +23,15 @@ type ACL struct {
 	Policies           map[string]*record.AclPolicy
 	Tokens             map[string]*record.AclToken
 	LoginRules         map[string]*record.AclLoginRule
+	Revocations        map[string][]*record.AclRevocations_Name // by stored key
 }
 
 func newACL() ACL {
 	return ACL{
-		Policies:   map[string]*record.AclPolicy{},
-		Tokens:     map[string]*record.AclToken{},
-		LoginRules: map[string]*record.AclLoginRule{},
+		Policies:    map[string]*record.AclPolicy{},
+		Tokens:      map[string]*record.AclToken{},
+		LoginRules:  map[string]*record.AclLoginRule{},
+		Revocations: map[string][]*record.AclRevocations_Name{},
 	}
 }
 
@@ -76,6 +78,7 @@ func (m *Model) access(c *command.Acl) *command.Result {
 		}
 		token.Sha256, token.ModifyIndex, res.CreateIndex = c.Sha256, m.Index, token.CreateIndex
 		token.Time, token.Author = m.wall, m.author
+		token.SignInKey = c.SignInKey
 		m.markRevoked(token.Name)
 	case command.Acl_DELETE_TOKEN:
 		if token == nil {
@@ -83,6 +86,12 @@ func (m *Model) access(c *command.Acl) *command.Result {
 			break
 		}
 		m.deleteToken(c.Id)
+	case command.Acl_SET_SIGN_IN_KEY:
+		if !slices.Equal(token.GetSha256(), c.Sha256) {
+			res.Code, res.Name = command.Result_ACL_NOT_FOUND, c.Id
+			break
+		}
+		token.SignInKey = c.SignInKey
 	case command.Acl_SIGN_OUT:
 		if token != nil {
 			all := slices.Compact(slices.Sorted(slices.Values(append(token.SignedOut, c.SignIn))))
@@ -136,7 +145,7 @@ func (m *Model) newToken(c *command.Acl, res *command.Result) {
 	t := &record.AclToken{
 		Name: cmp.Or(c.Name, c.Id), Description: c.Description, Sha256: c.Sha256, Policies: c.Policies,
 		JwtHash: c.JwtHash, ClaimsHash: c.ClaimsHash, CreateIndex: m.Index, ModifyIndex: m.Index,
-		Time: m.wall, Author: m.author,
+		Time: m.wall, Author: m.author, SignInKey: c.SignInKey,
 	}
 	if c.Step == command.Acl_LOGIN {
 		t.Author = t.Name
@@ -215,6 +224,9 @@ func (m *Model) dumpACL() (lines []string) {
 	for name, rule := range m.ACL.LoginRules {
 		lines = append(lines, dumpMessage("sys:acl-login:"+name, rule))
 	}
+	for stored, names := range m.ACL.Revocations {
+		lines = append(lines, dumpMessage(stored, &record.AclRevocations{Names: names}))
+	}
 	for name, p := range m.ACL.Policies {
 		lines = append(lines, dumpMessage(string(keys.ACLPolicyKey(name)), p))
 	}
@@ -256,6 +268,18 @@ func (g *Generator) access() *command.Acl {
 		m.Step, m.Sha256 = command.Acl_BOOTSTRAP, hash[:]
 	default:
 		m.Step, m.Id = command.Acl_RESET, fmt.Sprint("r", r.IntN(3))
+	}
+	return m
+}
+
+// signInKey makes a command that gives a token a sign-in key, alone or with a new secret.
+func (g *Generator) signInKey(model *Model) *command.Acl {
+	r := g.variants
+	hash := sha256.Sum256([]byte{byte(r.IntN(40))})
+	steps := []command.Acl_Step{command.Acl_SET_SIGN_IN_KEY, command.Acl_CREATE_TOKEN, command.Acl_ROTATE_TOKEN}
+	m := &command.Acl{Step: steps[r.IntN(3)], Id: fmt.Sprint("t", r.IntN(6)), Sha256: hash[:], SignInKey: hash[:]}
+	if t := model.ACL.Tokens[m.Id]; t != nil && r.IntN(4) > 0 {
+		m.Sha256 = t.Sha256
 	}
 	return m
 }

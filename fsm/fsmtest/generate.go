@@ -48,6 +48,8 @@ func (g *Generator) Next(model *Model) Command {
 		limit := &command.TokenLimit{Id: fmt.Sprint("t", g.variants.IntN(6)), Ttl: g.variants.Int64N(3) * 1e9}
 		m := &command.Acl{Step: command.Acl_LIMIT_TOKENS, Limits: []*command.TokenLimit{limit}}
 		c = Command{Type: command.Type_TYPE_ACL, Message: m}
+	case model.format != 0 && p == 1:
+		c = Command{Type: command.Type_TYPE_ACL, Message: g.signInKey(model)}
 	}
 	g.sign(model, &c)
 	g.now += g.Rand.Int64N(int64(500 * time.Millisecond))

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/logformat"
+	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/security/acl"
 )
@@ -86,7 +88,20 @@ func (m *Model) markRevoked(owner string) {
 	marker := m.Registry.Leases[subject]
 	marker.RevokedAt = m.Index
 	m.Registry.Leases[subject] = marker
+	if !m.KeepsRevocations() {
+		return
+	}
+	stored, hash := keys.RevocationsOf(owner)
+	names := slices.DeleteFunc(m.ACL.Revocations[string(stored)],
+		func(n *record.AclRevocations_Name) bool { return n.Hash == hash })
+	if len(names) == acl.MaxRevocations {
+		names = names[1:]
+	}
+	m.ACL.Revocations[string(stored)] = append(names, &record.AclRevocations_Name{Hash: hash, Index: m.Index})
 }
+
+// KeepsRevocations reports whether the log has a format in which a revocation outlasts a restore.
+func (m *Model) KeepsRevocations() bool { return m.format >= logformat.V7 }
 
 func (m *Model) setLoginRule(c *command.Acl, res *command.Result) {
 	if missing := m.missingPolicy(c.Policies); missing != "" {

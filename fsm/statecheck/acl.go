@@ -50,6 +50,7 @@ func checkACLToken(c *checker, r snapshot.Record, id []byte, m proto.Message) er
 		Id:          string(id),
 		Description: t.Description,
 		Sha256:      t.Sha256,
+		SignInKey:   t.SignInKey,
 		Policies:    t.Policies,
 	}
 	if err := cmp.Or(command.Validate(command.Type_TYPE_ACL, create), command.CheckTokenName(t.Name)); err != nil {
@@ -80,6 +81,19 @@ func checkACLLoginRule(c *checker, r snapshot.Record, name []byte, m proto.Messa
 		return err
 	}
 	return cmp.Or(checkAuthor(rule.Author), checkIndexes(r, rule.ModifyIndex, rule.ModifyIndex))
+}
+
+func checkACLRevocations(_ *checker, r snapshot.Record, _ []byte, m proto.Message) error {
+	names := m.(*record.AclRevocations).Names
+	if len(names) > acl.MaxRevocations {
+		return fmt.Errorf("%d revocations, at most %d", len(names), acl.MaxRevocations)
+	}
+	for _, n := range names {
+		if err := checkIndexes(r, n.Index, n.Index); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func checkAuthor(author string) error {

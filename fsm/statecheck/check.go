@@ -71,6 +71,7 @@ var checks = [keys.KindEnd]check{
 	keys.KindACLPolicy:         checkACLPolicy,
 	keys.KindACLToken:          checkACLToken,
 	keys.KindACLLoginRule:      checkACLLoginRule,
+	keys.KindACLRevocations:    checkACLRevocations,
 	keys.KindRevoked:           checkRevoked,
 	keys.KindCluster:           checkCluster,
 	keys.KindFormat:            checkFormat,

@@ -26,11 +26,13 @@ var (
 	// Added has the format of each part of a command that First does not have, by its full name.
 	// Commands also contain the messages Service, Check and Node of record.proto.
 	Added = map[string]uint32{
-		"konsul.command.v1.Acl.LIMIT_TOKENS": V7,
-		"konsul.command.v1.Acl.limits":       V7,
-		"konsul.command.v1.TokenLimit":       V7,
-		"konsul.command.v1.TokenLimit.id":    V7,
-		"konsul.command.v1.TokenLimit.ttl":   V7,
+		"konsul.command.v1.Acl.LIMIT_TOKENS":    V7,
+		"konsul.command.v1.Acl.limits":          V7,
+		"konsul.command.v1.Acl.SET_SIGN_IN_KEY": V7,
+		"konsul.command.v1.Acl.sign_in_key":     V7,
+		"konsul.command.v1.TokenLimit":          V7,
+		"konsul.command.v1.TokenLimit.id":       V7,
+		"konsul.command.v1.TokenLimit.ttl":      V7,
 	}
 )
 

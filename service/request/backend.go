@@ -12,6 +12,7 @@ package request
 
 import (
 	"github.com/neogan74/konsul/internal/clock/mono"
+	"github.com/neogan74/konsul/internal/security/acl"
 )
 
 // Backend is the Gate of a node, with its log and its replica. It is safe for concurrent use.
@@ -20,7 +21,8 @@ type Backend struct {
 	node    Node
 	cluster Cluster
 	// confirmed is when this node last had all acknowledged writes for certain.
-	confirmed mono.Instant
+	confirmed  mono.Instant
+	signInKeys acl.LocalKeys
 }
 
 // NewBackend returns the backend of a node. It starts no goroutine.

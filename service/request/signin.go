@@ -12,7 +12,7 @@ import (
 func (b *Backend) findIdentity(tokens *acl.State, c *Caller, secret string) (*acl.Identity, acl.SignIn, error) {
 	now := b.node.ClusterTime()
 	if secret == "" && c.origin.SignIn() != "" {
-		who, signIn, err := tokens.OpenSignIn(c.origin.SignIn(), now, time.Now())
+		who, signIn, err := tokens.OpenSignIn(c.origin.SignIn(), &b.signInKeys, now, time.Now())
 		if !errors.Is(err, acl.ErrSignInEnded) {
 			return who, signIn, err
 		}
@@ -24,8 +24,12 @@ func (b *Backend) findIdentity(tokens *acl.State, c *Caller, secret string) (*ac
 // OpenSignIn is acl.State.OpenSignIn for the request's sign-in. It never waits, so it may use old
 // tokens, and must not decide about a permission.
 func OpenSignIn(b *Backend, c *Caller) (*acl.Identity, acl.SignIn, error) {
-	return b.node.StaleACL().OpenSignIn(c.origin.SignIn(), b.node.ClusterTime(), time.Now())
+	return b.node.StaleACL().OpenSignIn(c.origin.SignIn(), &b.signInKeys, b.node.ClusterTime(), time.Now())
 }
+
+// AcceptSignIns makes this node accept the sign-ins with a secret until it restarts, even if the
+// token has no sign-in key.
+func AcceptSignIns(b *Backend, secret string) { b.signInKeys.Add(b.node.StaleACL(), secret) }
 
 // SignInOf returns the sign-in from which the caller's identity comes; 0 = none.
 func SignInOf(c *Caller) acl.SignIn { return c.signIn }

@@ -17,6 +17,7 @@ import (
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/fair"
+	"github.com/neogan74/konsul/internal/logformat"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/internal/security/login"
 	"github.com/neogan74/konsul/service/apierror"
@@ -38,8 +39,10 @@ type Tokens struct {
 	verifying, proposing *fair.Pool
 }
 
-// Node has the method of a node that Tokens uses.
+// Node has the methods of a node that Tokens uses.
 type Node interface {
+	// Format returns the format of the log.
+	Format() uint32
 	ClusterTime() int64
 }
 
@@ -156,6 +159,9 @@ func (t *Tokens) applyWithSecret(
 		var hash [sha256.Size]byte
 		secret, hash = acl.NewSecret()
 		change.Sha256 = hash[:]
+		if t.node.Format() >= logformat.V7 { // so that even its first sign-in needs no leader
+			change.SignInKey = acl.SignInKey(secret)
+		}
 	}
 	res, err := request.Apply(ctx, t.backend, c, change)
 	if err != nil {

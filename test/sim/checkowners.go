@@ -11,6 +11,7 @@ import (
 
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
 // sessionOf returns the id of the session that a command of the workload uses or ends, or "".
@@ -76,7 +77,7 @@ func (c *checker) checkRevocations() {
 // the markers with which the nodes find them.
 func (r *replayer) applyACL(e logEntry, m *command.Acl) {
 	state := &r.model.ACL
-	token, rule := state.Tokens[m.Id], state.LoginRules[m.Id]
+	token, rule := state.Tokens[m.Id], proto.CloneOf(state.LoginRules[m.Id])
 	r.applyToModel(e)
 	lostLastToken := m.Step == command.Acl_DELETE_TOKEN && token != nil
 	for _, other := range state.Tokens {
@@ -89,18 +90,28 @@ func (r *replayer) applyACL(e logEntry, m *command.Acl) {
 		slices.Contains(state.LoginRules[loginRule].GetDeniedNames(), m.Name) {
 		r.deniedLogins = append(r.deniedLogins, e.index)
 	}
-	v := r.at(e.index)
-	for id, s := range v.sessions {
+	ends := func(s *record.Session) bool {
 		byToken := (lostLastToken || wasRotated) && s.Owner == token.Name
 		byRule := ruleChanged && strings.HasPrefix(s.Owner, m.Id+"/")
 		byDenial := rule != nil && !slices.Contains(rule.DeniedNames, s.Owner) &&
 			slices.Contains(m.DeniedNames, s.Owner)
-		if !byToken && !byRule && !byDenial {
+		return s.CreateIndex < e.index && (byToken || byRule || byDenial)
+	}
+	r.revoke(r.at(e.index), ends)
+	if r.model.KeepsRevocations() {
+		r.revocations = append(r.revocations, ends)
+	}
+}
+
+// revoke notes that the sessions of a version must end for which ends returns true.
+func (r *replayer) revoke(v *version, ends func(*record.Session) bool) {
+	for id, s := range v.sessions {
+		if !ends(s) {
 			continue
 		}
 		v.revoked = append(slices.Clip(v.revoked), s.CreateIndex)
 		if r.revokedAt[id] == 0 {
-			r.revokedAt[id] = e.index
+			r.revokedAt[id] = v.index
 		}
 	}
 }

@@ -159,6 +159,8 @@ type replayer struct {
 	// replay has passed the index.
 	backups map[uint64]*fsmtest.Backup
 	upload  upload
+	// revocations say which sessions must end if a restore brings them back.
+	revocations []func(*record.Session) bool
 }
 
 // upload is the restore whose pieces the state has.
@@ -332,6 +334,9 @@ func (r *replayer) restore(e logEntry, wanted, backupIndex uint64) {
 	r.addLogEvent(e, "restore", index, nil)
 	v := r.addVersion(e)
 	v.revoked = r.at(backupIndex).revoked // a restore undoes every later end of a session
+	for _, ends := range r.revocations {
+		r.revoke(v, ends)
+	}
 	v.restored, v.backupIndex, v.fastForwarded = true, backupIndex, index > e.index
 	r.addOutcome(restoreIdentity(backupIndex), outcome{entry: e.index, result: &command.Result{Index: index}})
 }

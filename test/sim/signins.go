@@ -30,11 +30,15 @@ func (c *client) useSignIns() {
 	}
 }
 
-// signIn returns the cookie of a new sign-in with a token; "" if the node has failed.
+// signIn returns the cookie of a new sign-in with a token; "" if the node has failed, or says
+// that only it accepts the cookie.
 func (c *client) signIn(id string) string {
 	_ = sleep.For(c.run.ctx, time.Millisecond) // a sign-in is identified by its time
 	form := request{method: http.MethodPost, target: "/ui/sign-in", body: []byte("secret=" + secretOf(id))}
-	return c.run.send(c.anyNode(), form).cookie
+	if got := c.run.send(c.anyNode(), form); string(got.body) == "You are signed in." {
+		return got.cookie
+	}
+	return ""
 }
 
 func (c *client) expectAccess(cookie string, status int) {

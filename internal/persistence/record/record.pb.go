@@ -2799,7 +2799,9 @@ type AclToken struct {
 	SignedOut []int64 `protobuf:"varint,12,rep,packed,name=signed_out,json=signedOut,proto3" json:"signed_out,omitempty"`
 	// wall_deadline is the deadline in microseconds since 1970, by the leader's wall clock. It is 0
 	// if the token never expires, or is from format 6. No entry's effect depends on it.
-	WallDeadline  int64 `protobuf:"varint,13,opt,name=wall_deadline,json=wallDeadline,proto3" json:"wall_deadline,omitempty"`
+	WallDeadline int64 `protobuf:"varint,13,opt,name=wall_deadline,json=wallDeadline,proto3" json:"wall_deadline,omitempty"`
+	// sign_in_key is as in acl.Token.
+	SignInKey     []byte `protobuf:"bytes,14,opt,name=sign_in_key,json=signInKey,proto3" json:"sign_in_key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2925,6 +2927,59 @@ func (x *AclToken) GetWallDeadline() int64 {
 	return 0
 }
 
+func (x *AclToken) GetSignInKey() []byte {
+	if x != nil {
+		return x.SignInKey
+	}
+	return nil
+}
+
+// AclRevocations is the value under "sys:acl-revoked:" + group. It has the last revocation of the
+// group's names, the oldest first.
+type AclRevocations struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Names         []*AclRevocations_Name `protobuf:"bytes,1,rep,name=names,proto3" json:"names,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AclRevocations) Reset() {
+	*x = AclRevocations{}
+	mi := &file_internal_persistence_record_record_proto_msgTypes[30]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AclRevocations) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AclRevocations) ProtoMessage() {}
+
+func (x *AclRevocations) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_persistence_record_record_proto_msgTypes[30]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AclRevocations.ProtoReflect.Descriptor instead.
+func (*AclRevocations) Descriptor() ([]byte, []int) {
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{30}
+}
+
+func (x *AclRevocations) GetNames() []*AclRevocations_Name {
+	if x != nil {
+		return x.Names
+	}
+	return nil
+}
+
 // AclLoginRule is the value under "sys:acl-login:" + name.
 type AclLoginRule struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2943,7 +2998,7 @@ type AclLoginRule struct {
 
 func (x *AclLoginRule) Reset() {
 	*x = AclLoginRule{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[30]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2955,7 +3010,7 @@ func (x *AclLoginRule) String() string {
 func (*AclLoginRule) ProtoMessage() {}
 
 func (x *AclLoginRule) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[30]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2968,7 +3023,7 @@ func (x *AclLoginRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AclLoginRule.ProtoReflect.Descriptor instead.
 func (*AclLoginRule) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{30}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *AclLoginRule) GetRule() string {
@@ -3011,6 +3066,59 @@ func (x *AclLoginRule) GetAuthor() string {
 		return x.Author
 	}
 	return ""
+}
+
+type AclRevocations_Name struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// hash is from keys.RevocationsOf.
+	Hash          uint64 `protobuf:"fixed64,1,opt,name=hash,proto3" json:"hash,omitempty"`
+	Index         uint64 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AclRevocations_Name) Reset() {
+	*x = AclRevocations_Name{}
+	mi := &file_internal_persistence_record_record_proto_msgTypes[32]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AclRevocations_Name) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AclRevocations_Name) ProtoMessage() {}
+
+func (x *AclRevocations_Name) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_persistence_record_record_proto_msgTypes[32]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AclRevocations_Name.ProtoReflect.Descriptor instead.
+func (*AclRevocations_Name) Descriptor() ([]byte, []int) {
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{30, 0}
+}
+
+func (x *AclRevocations_Name) GetHash() uint64 {
+	if x != nil {
+		return x.Hash
+	}
+	return 0
+}
+
+func (x *AclRevocations_Name) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
 }
 
 var File_internal_persistence_record_record_proto protoreflect.FileDescriptor
@@ -3258,7 +3366,7 @@ const file_internal_persistence_record_record_proto_rawDesc = "" +
 	"\fcreate_index\x18\x03 \x01(\x04R\vcreateIndex\x12!\n" +
 	"\fmodify_index\x18\x04 \x01(\x04R\vmodifyIndex\x12\x12\n" +
 	"\x04time\x18\x05 \x01(\x03R\x04time\x12\x16\n" +
-	"\x06author\x18\x06 \x01(\tR\x06author\"\x82\x03\n" +
+	"\x06author\x18\x06 \x01(\tR\x06author\"\xa2\x03\n" +
 	"\bAclToken\x12 \n" +
 	"\vdescription\x18\x01 \x01(\tR\vdescription\x12\x16\n" +
 	"\x06sha256\x18\x02 \x01(\fR\x06sha256\x12\x1a\n" +
@@ -3275,7 +3383,13 @@ const file_internal_persistence_record_record_proto_rawDesc = "" +
 	"\x06author\x18\v \x01(\tR\x06author\x12\x1d\n" +
 	"\n" +
 	"signed_out\x18\f \x03(\x03R\tsignedOut\x12#\n" +
-	"\rwall_deadline\x18\r \x01(\x03R\fwallDeadline\"\xb0\x01\n" +
+	"\rwall_deadline\x18\r \x01(\x03R\fwallDeadline\x12\x1e\n" +
+	"\vsign_in_key\x18\x0e \x01(\fR\tsignInKey\"\x7f\n" +
+	"\x0eAclRevocations\x12;\n" +
+	"\x05names\x18\x01 \x03(\v2%.konsul.record.v1.AclRevocations.NameR\x05names\x1a0\n" +
+	"\x04Name\x12\x12\n" +
+	"\x04hash\x18\x01 \x01(\x06R\x04hash\x12\x14\n" +
+	"\x05index\x18\x02 \x01(\x04R\x05index\"\xb0\x01\n" +
 	"\fAclLoginRule\x12\x12\n" +
 	"\x04rule\x18\x01 \x01(\tR\x04rule\x12\x1a\n" +
 	"\bpolicies\x18\x02 \x03(\tR\bpolicies\x12!\n" +
@@ -3302,42 +3416,44 @@ func file_internal_persistence_record_record_proto_rawDescGZIP() []byte {
 }
 
 var file_internal_persistence_record_record_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_internal_persistence_record_record_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
+var file_internal_persistence_record_record_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
 var file_internal_persistence_record_record_proto_goTypes = []any{
-	(Status)(0),               // 0: konsul.record.v1.Status
-	(LogEvent_Kind)(0),        // 1: konsul.record.v1.LogEvent.Kind
-	(Check_Kind)(0),           // 2: konsul.record.v1.Check.Kind
-	(*KV)(nil),                // 3: konsul.record.v1.KV
-	(*Annotation)(nil),        // 4: konsul.record.v1.Annotation
-	(*Dropped)(nil),           // 5: konsul.record.v1.Dropped
-	(*DroppedPrefix)(nil),     // 6: konsul.record.v1.DroppedPrefix
-	(*LogEvents)(nil),         // 7: konsul.record.v1.LogEvents
-	(*LogEvent)(nil),          // 8: konsul.record.v1.LogEvent
-	(*Service)(nil),           // 9: konsul.record.v1.Service
-	(*Weights)(nil),           // 10: konsul.record.v1.Weights
-	(*Pair)(nil),              // 11: konsul.record.v1.Pair
-	(*Check)(nil),             // 12: konsul.record.v1.Check
-	(*Header)(nil),            // 13: konsul.record.v1.Header
-	(*Session)(nil),           // 14: konsul.record.v1.Session
-	(*Node)(nil),              // 15: konsul.record.v1.Node
-	(*UserEvent)(nil),         // 16: konsul.record.v1.UserEvent
-	(*Lease)(nil),             // 17: konsul.record.v1.Lease
-	(*Time)(nil),              // 18: konsul.record.v1.Time
-	(*Registry)(nil),          // 19: konsul.record.v1.Registry
-	(*Member)(nil),            // 20: konsul.record.v1.Member
-	(*Cluster)(nil),           // 21: konsul.record.v1.Cluster
-	(*Format)(nil),            // 22: konsul.record.v1.Format
-	(*Backups)(nil),           // 23: konsul.record.v1.Backups
-	(*Idempotency)(nil),       // 24: konsul.record.v1.Idempotency
-	(*IdempotencyQueue)(nil),  // 25: konsul.record.v1.IdempotencyQueue
-	(*IdempotencyWindow)(nil), // 26: konsul.record.v1.IdempotencyWindow
-	(*IdempotencyShare)(nil),  // 27: konsul.record.v1.IdempotencyShare
-	(*Restore)(nil),           // 28: konsul.record.v1.Restore
-	(*Reset)(nil),             // 29: konsul.record.v1.Reset
-	(*Acl)(nil),               // 30: konsul.record.v1.Acl
-	(*AclPolicy)(nil),         // 31: konsul.record.v1.AclPolicy
-	(*AclToken)(nil),          // 32: konsul.record.v1.AclToken
-	(*AclLoginRule)(nil),      // 33: konsul.record.v1.AclLoginRule
+	(Status)(0),                 // 0: konsul.record.v1.Status
+	(LogEvent_Kind)(0),          // 1: konsul.record.v1.LogEvent.Kind
+	(Check_Kind)(0),             // 2: konsul.record.v1.Check.Kind
+	(*KV)(nil),                  // 3: konsul.record.v1.KV
+	(*Annotation)(nil),          // 4: konsul.record.v1.Annotation
+	(*Dropped)(nil),             // 5: konsul.record.v1.Dropped
+	(*DroppedPrefix)(nil),       // 6: konsul.record.v1.DroppedPrefix
+	(*LogEvents)(nil),           // 7: konsul.record.v1.LogEvents
+	(*LogEvent)(nil),            // 8: konsul.record.v1.LogEvent
+	(*Service)(nil),             // 9: konsul.record.v1.Service
+	(*Weights)(nil),             // 10: konsul.record.v1.Weights
+	(*Pair)(nil),                // 11: konsul.record.v1.Pair
+	(*Check)(nil),               // 12: konsul.record.v1.Check
+	(*Header)(nil),              // 13: konsul.record.v1.Header
+	(*Session)(nil),             // 14: konsul.record.v1.Session
+	(*Node)(nil),                // 15: konsul.record.v1.Node
+	(*UserEvent)(nil),           // 16: konsul.record.v1.UserEvent
+	(*Lease)(nil),               // 17: konsul.record.v1.Lease
+	(*Time)(nil),                // 18: konsul.record.v1.Time
+	(*Registry)(nil),            // 19: konsul.record.v1.Registry
+	(*Member)(nil),              // 20: konsul.record.v1.Member
+	(*Cluster)(nil),             // 21: konsul.record.v1.Cluster
+	(*Format)(nil),              // 22: konsul.record.v1.Format
+	(*Backups)(nil),             // 23: konsul.record.v1.Backups
+	(*Idempotency)(nil),         // 24: konsul.record.v1.Idempotency
+	(*IdempotencyQueue)(nil),    // 25: konsul.record.v1.IdempotencyQueue
+	(*IdempotencyWindow)(nil),   // 26: konsul.record.v1.IdempotencyWindow
+	(*IdempotencyShare)(nil),    // 27: konsul.record.v1.IdempotencyShare
+	(*Restore)(nil),             // 28: konsul.record.v1.Restore
+	(*Reset)(nil),               // 29: konsul.record.v1.Reset
+	(*Acl)(nil),                 // 30: konsul.record.v1.Acl
+	(*AclPolicy)(nil),           // 31: konsul.record.v1.AclPolicy
+	(*AclToken)(nil),            // 32: konsul.record.v1.AclToken
+	(*AclRevocations)(nil),      // 33: konsul.record.v1.AclRevocations
+	(*AclLoginRule)(nil),        // 34: konsul.record.v1.AclLoginRule
+	(*AclRevocations_Name)(nil), // 35: konsul.record.v1.AclRevocations.Name
 }
 var file_internal_persistence_record_record_proto_depIdxs = []int32{
 	6,  // 0: konsul.record.v1.Dropped.prefixes:type_name -> konsul.record.v1.DroppedPrefix
@@ -3351,11 +3467,12 @@ var file_internal_persistence_record_record_proto_depIdxs = []int32{
 	13, // 8: konsul.record.v1.Check.headers:type_name -> konsul.record.v1.Header
 	11, // 9: konsul.record.v1.Node.addresses:type_name -> konsul.record.v1.Pair
 	11, // 10: konsul.record.v1.Node.meta:type_name -> konsul.record.v1.Pair
-	11, // [11:11] is the sub-list for method output_type
-	11, // [11:11] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	35, // 11: konsul.record.v1.AclRevocations.names:type_name -> konsul.record.v1.AclRevocations.Name
+	12, // [12:12] is the sub-list for method output_type
+	12, // [12:12] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_internal_persistence_record_record_proto_init() }
@@ -3370,7 +3487,7 @@ func file_internal_persistence_record_record_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_internal_persistence_record_record_proto_rawDesc), len(file_internal_persistence_record_record_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   31,
+			NumMessages:   33,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

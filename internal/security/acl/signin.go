@@ -1,8 +1,7 @@
 package acl
 
 import (
-	"crypto/aes"
-	"crypto/cipher"
+	"crypto/ed25519"
 	"crypto/hmac"
 	"crypto/sha256"
 	"encoding/base64"
@@ -11,6 +10,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 )
 
@@ -28,6 +28,9 @@ type SignIn int64
 // ErrSignInEnded means that a sign-in is malformed, too old or signed out. Unlike with ErrUnknown,
 // a newer state would not accept it either.
 var ErrSignInEnded = errors.New("the sign-in has ended")
+
+// ErrNoSignInKey means that a sign-in cannot be verified here. It may be valid on another node.
+var ErrNoSignInKey = fmt.Errorf("%w, or its sign-in key is not stored", ErrUnknown)
 
 // AddSignOut returns the SignedOut of a token after a sign-out. It does not change the argument.
 func AddSignOut(signedOut []int64, s SignIn) []int64 {
@@ -55,38 +58,60 @@ func (t *Token) Accepts(s SignIn, now time.Time) bool {
 	return age.Abs() < SignInLifetime && s >= t.oldestSignIn() && !slices.Contains(t.SignedOut, int64(s))
 }
 
+// SignInKey returns the public key that verifies the sign-ins with a secret. Neither the key nor a
+// sign-in reveals the secret, and only the secret makes a sign-in.
+func SignInKey(secret string) ed25519.PublicKey {
+	return signingKey(secret).Public().(ed25519.PublicKey)
+}
+
+func signingKey(secret string) ed25519.PrivateKey {
+	// The secret is the message. As the key of HMAC, a long one would be replaced by its stored hash.
+	seed := hmac.New(sha256.New, []byte("konsul sign-in"))
+	seed.Write([]byte(secret))
+	return ed25519.NewKeyFromSeed(seed.Sum(nil))
+}
+
+// signInMessage has the create index, because a token that is created again with the same secret
+// has lost its sign-outs.
+func (t *Token) signInMessage(s SignIn) []byte {
+	return fmt.Appendf(nil, "%d %d %s", s, t.CreateIndex, t.ID)
+}
+
 // SealSignIn returns the text that a browser keeps for a new sign-in with the token's secret. It
-// has the id of the token, and the sign-in and the secret in encrypted form.
+// has the id of the token, the sign-in, and a signature of both.
 func (t *Token) SealSignIn(secret string, now time.Time) string {
 	s := max(now.UnixNano(), int64(t.oldestSignIn())) //nolint:forbidigo // a date, which other nodes compare
 	for slices.Contains(t.SignedOut, s) {
 		s++
 	}
-	plain := append(binary.BigEndian.AppendUint64(nil, uint64(s)), secret...)
-	sealed := t.signInCipher().Seal(nil, nil, plain, nil)
+	signature := ed25519.Sign(signingKey(secret), t.signInMessage(SignIn(s)))
+	sealed := append(binary.BigEndian.AppendUint64(nil, uint64(s)), signature...)
 	return base64.RawURLEncoding.EncodeToString([]byte(t.ID)) + "." + base64.RawURLEncoding.EncodeToString(sealed)
 }
 
 // OpenSignIn returns the identity and the sign-in in a result of SealSignIn. clusterTime is as in
-// Authenticate. The error is ErrSignInEnded, or ErrUnknown if the state has no such token.
-func (s *State) OpenSignIn(text string, clusterTime int64, now time.Time) (*Identity, SignIn, error) {
+// Authenticate. The error is ErrSignInEnded, ErrNoSignInKey, or ErrUnknown if the state has no such
+// token.
+func (s *State) OpenSignIn(text string, local *LocalKeys, clusterTime int64, now time.Time) (*Identity, SignIn, error) {
+	const timeLen = 8
 	first, second, found := strings.Cut(text, ".")
 	id, idErr := base64.RawURLEncoding.DecodeString(first)
 	sealed, err := base64.RawURLEncoding.DecodeString(second)
-	if !found || idErr != nil || err != nil {
+	if !found || idErr != nil || err != nil || len(sealed) != timeLen+ed25519.SignatureSize {
 		return nil, 0, ErrSignInEnded
 	}
 	t := s.Tokens[string(id)]
 	if t == nil {
 		return nil, 0, ErrUnknown
 	}
-	const timeLen = 8
-	plain, err := t.signInCipher().Open(nil, nil, sealed, nil)
-	// Whoever has a backup can derive the key, so only the secret proves the sign-in.
-	if err != nil || len(plain) < timeLen || sha256.Sum256(plain[timeLen:]) != t.Hash {
+	key := local.keyOf(t)
+	if len(key) != ed25519.PublicKeySize {
+		return nil, 0, ErrNoSignInKey
+	}
+	signIn := SignIn(binary.BigEndian.Uint64(sealed))
+	if !ed25519.Verify(key, t.signInMessage(signIn), sealed[timeLen:]) {
 		return nil, 0, ErrUnknown
 	}
-	signIn := SignIn(binary.BigEndian.Uint64(plain))
 	if !t.Accepts(signIn, now) {
 		return nil, 0, ErrSignInEnded
 	}
@@ -97,12 +122,26 @@ func (s *State) OpenSignIn(text string, clusterTime int64, now time.Time) (*Iden
 	return who, signIn, nil
 }
 
-// signInCipher has a key that every node can derive. The key depends on the create index, because a
-// token that is created again with the same secret has lost its sign-outs.
-func (t *Token) signInCipher() cipher.AEAD {
-	key := hmac.New(sha256.New, t.Hash[:])
-	fmt.Fprintf(key, "konsul sign-in %d %s", t.CreateIndex, t.ID)
-	block, _ := aes.NewCipher(key.Sum(nil))        // fails only for another size of the key
-	aead, _ := cipher.NewGCMWithRandomNonce(block) // fails only for another cipher
-	return aead
+// LocalKeys has the sign-in keys that one node could not store in their tokens. The zero value has
+// none. It is safe for concurrent use.
+type LocalKeys struct {
+	byHash sync.Map // of Token.Hash to ed25519.PublicKey
+}
+
+// Add adds the key of a secret, and drops those of the secrets that the state lacks.
+func (l *LocalKeys) Add(s *State, secret string) {
+	for hash := range l.byHash.Range {
+		if !s.HasSecret(hash.([sha256.Size]byte)) {
+			l.byHash.Delete(hash)
+		}
+	}
+	l.byHash.Store(sha256.Sum256([]byte(secret)), SignInKey(secret))
+}
+
+// keyOf returns the key that verifies the sign-ins of a token; nil if there is none.
+func (l *LocalKeys) keyOf(t *Token) ed25519.PublicKey {
+	if key, found := l.byHash.Load(t.Hash); found {
+		return key.(ed25519.PublicKey)
+	}
+	return t.SignInKey
 }

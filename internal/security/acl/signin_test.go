@@ -1,6 +1,7 @@
 package acl
 
 import (
+	"crypto/sha256"
 	"encoding/base64"
 	"strings"
 	"testing"
@@ -10,13 +11,13 @@ import (
 )
 
 func open(t *Token, sealed string, now time.Time) (SignIn, error) {
-	_, s, err := NewState(Records{Tokens: map[string]*Token{t.ID: t}}).OpenSignIn(sealed, 0, now)
+	_, s, err := NewState(Records{Tokens: map[string]*Token{t.ID: t}}).OpenSignIn(sealed, new(LocalKeys), 0, now)
 	return s, err
 }
 
 func TestOnlyTheSecretMakesASignIn(t *testing.T) {
 	secret, hash := NewSecret()
-	token, now := &Token{ID: "a.b", Hash: hash, CreateIndex: 5}, time.Now()
+	token, now := &Token{ID: "a.b", Hash: hash, SignInKey: SignInKey(secret), CreateIndex: 5}, time.Now()
 	sealed := token.SealSignIn(secret, now)
 	_, err := open(token, sealed, now)
 	require.NoError(t, err)
@@ -26,7 +27,7 @@ func TestOnlyTheSecretMakesASignIn(t *testing.T) {
 	require.NoError(t, err)
 	require.NotContains(t, string(raw), secret)
 	refused := []string{
-		"", ".", secret, id + ".", token.SealSignIn("made with a backup", now), token.SealSignIn("", now),
+		"", ".", secret, id + ".", token.SealSignIn(string(hash[:]), now), token.SealSignIn("", now),
 	}
 	for i := range raw {
 		raw[i] ^= 1
@@ -38,9 +39,9 @@ func TestOnlyTheSecretMakesASignIn(t *testing.T) {
 		require.Error(t, err, text)
 	}
 	for name, other := range map[string]*Token{
-		"rotated":       {ID: "a.b", CreateIndex: 5},
-		"created again": {ID: "a.b", Hash: hash, CreateIndex: 6},
-		"another id":    {ID: "c", Hash: hash, CreateIndex: 5},
+		"rotated":       {ID: "a.b", SignInKey: SignInKey("new"), CreateIndex: 5},
+		"created again": {ID: "a.b", Hash: hash, SignInKey: SignInKey(secret), CreateIndex: 6},
+		"another id":    {ID: "c", Hash: hash, SignInKey: SignInKey(secret), CreateIndex: 5},
 	} {
 		_, err := open(other, sealed, now)
 		require.ErrorIs(t, err, ErrUnknown, name)
@@ -49,7 +50,7 @@ func TestOnlyTheSecretMakesASignIn(t *testing.T) {
 
 func TestASignInIsValidWithinItsLifetimeOfTheClock(t *testing.T) {
 	secret, hash := NewSecret()
-	token, now := &Token{ID: "t", Hash: hash}, time.Now()
+	token, now := &Token{ID: "t", Hash: hash, SignInKey: SignInKey(secret)}, time.Now()
 	sealed := token.SealSignIn(secret, now)
 	for age, want := range map[time.Duration]error{
 		-SignInLifetime: ErrSignInEnded, -time.Hour: nil, SignInLifetime - 1: nil, SignInLifetime: ErrSignInEnded,
@@ -61,7 +62,7 @@ func TestASignInIsValidWithinItsLifetimeOfTheClock(t *testing.T) {
 
 func TestNoSignOutIsLostWhenTheListIsFull(t *testing.T) {
 	secret, hash := NewSecret()
-	token, now := &Token{ID: "t", Hash: hash}, time.Now()
+	token, now := &Token{ID: "t", Hash: hash, SignInKey: SignInKey(secret)}, time.Now()
 	older, newer := token.SealSignIn(secret, now.Add(-time.Second)), token.SealSignIn(secret, now.Add(time.Second))
 	var ended []string
 	for i := range 3 * MaxSignOuts {
@@ -81,4 +82,28 @@ func TestNoSignOutIsLostWhenTheListIsFull(t *testing.T) {
 	}
 	_, err := open(token, newer, now)
 	require.NoError(t, err)
+}
+
+// A text of one size cannot contain secrets of all sizes, under whatever key.
+func TestASignInDoesNotContainTheSecret(t *testing.T) {
+	token, now := &Token{ID: "t"}, time.Now()
+	long := strings.Repeat("s", 1000)
+	require.Len(t, token.SealSignIn(long, now), len(token.SealSignIn("s", now)))
+	hash := sha256.Sum256([]byte(long))
+	require.NotEqual(t, SignInKey(long), SignInKey(string(hash[:])))
+}
+
+func TestALocalKeyLastsAsLongAsItsToken(t *testing.T) {
+	secret, hash := NewSecret()
+	token, now := &Token{ID: "t", Hash: hash}, time.Now()
+	state, sealed := NewState(Records{Tokens: map[string]*Token{"t": token}}), token.SealSignIn(secret, now)
+	var local LocalKeys
+	local.Add(state, secret)
+	local.Add(state, "other")
+	_, _, err := state.OpenSignIn(sealed, &local, 0, now)
+	require.NoError(t, err)
+
+	local.Add(NewState(Records{}), "other")
+	_, _, err = state.OpenSignIn(sealed, &local, 0, now)
+	require.ErrorIs(t, err, ErrNoSignInKey)
 }

@@ -1,6 +1,7 @@
 package acl
 
 import (
+	"crypto/ed25519"
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/base64"
@@ -76,6 +77,10 @@ const (
 	MaxTokenPolicies = 64
 )
 
+// MaxRevocations is the number of revoked names that each group of keys.RevocationsOf stores. It is
+// a constant of the format.
+const MaxRevocations = 64
+
 // MaxNameLen is the length of the longest name of a token, in bytes.
 const MaxNameLen = 256
 
@@ -103,6 +108,8 @@ type Token struct {
 	LocalDeadline            *Deadline
 	CreateIndex, ModifyIndex uint64
 	LastChange               LastChange
+	// SignInKey is the result of the function SignInKey; nil until a node has stored it.
+	SignInKey ed25519.PublicKey
 	// SignedOut has the newest MaxSignOuts of the ended sign-ins, in ascending order.
 	SignedOut []int64
 }

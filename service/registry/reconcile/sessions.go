@@ -37,6 +37,9 @@ func (r *Runner) endSessions(v view) (todo []proto.Message, next trigger, err er
 		if err := keys.DecodeAt(stored, value, s); err != nil || s.Ending {
 			return err
 		}
+		if err := revoked.readPast(v, s); err != nil {
+			return err
+		}
 		onNodes = onNodes || len(s.NodeChecks) > 0
 		onServices = onServices || len(s.ServiceChecks) > 0
 		if check, failed := v.FailedCheck(s, s.CreateIndex, members...); failed {
@@ -59,24 +62,60 @@ func (r *Runner) endSessions(v view) (todo []proto.Message, next trigger, err er
 	return todo, next, err
 }
 
-// revocations has the index of each recent revocation, by the name or the acl.LoginPrefix.
-type revocations map[string]uint64
+// revocations has the indexes of revocations, by the name or the acl.LoginPrefix.
+type revocations struct {
+	// recent is from the markers, and past from readPast.
+	recent, past map[string]uint64
+	// restored is the index of the last restore; 0 = none.
+	restored uint64
+}
 
 func readRevocations(v view) (revocations, error) {
-	all := revocations{}
+	all := revocations{recent: map[string]uint64{}, past: map[string]uint64{}}
+	last, err := v.engine.LastReset()
+	if err != nil {
+		return all, err
+	}
+	all.restored = last.Index
 	prefix := keys.RevokedKey("")
-	err := v.engine.Scan(prefix, nil, func(stored, value []byte) error {
+	err = v.engine.Scan(prefix, nil, func(stored, value []byte) error {
 		var marker record.Lease
 		err := keys.DecodeAt(stored, value, &marker)
-		all[string(stored[len(prefix):])] = marker.RevokedAt
+		all.recent[string(stored[len(prefix):])] = marker.RevokedAt
 		return err
 	})
 	return all, err
 }
 
+// readPast adds the revocations that can end a session from a backup, which lacks their markers.
+func (r revocations) readPast(v view, s *record.Session) error {
+	if s.CreateIndex > r.restored {
+		return nil
+	}
+	for _, owner := range []string{s.Owner, ruleOf(s)} {
+		if _, known := r.past[owner]; known {
+			continue
+		}
+		stored, hash := keys.RevocationsOf(owner)
+		var group record.AclRevocations
+		if _, err := keys.Read(v.engine, stored, &group); err != nil {
+			return err
+		}
+		r.past[owner] = 0
+		for _, name := range group.Names {
+			if name.Hash == hash {
+				r.past[owner] = name.Index
+			}
+		}
+	}
+	return nil
+}
+
 // ends reports whether the owner of a session, or its login rule, was revoked after the session
 // began.
 func (r revocations) ends(s *record.Session) bool {
-	rule := acl.LoginPrefix(acl.LoginRuleOf(s.Owner))
-	return s.CreateIndex < max(r[s.Owner], r[rule])
+	rule := ruleOf(s)
+	return s.CreateIndex < max(r.recent[s.Owner], r.recent[rule], r.past[s.Owner], r.past[rule])
 }
+
+func ruleOf(s *record.Session) string { return acl.LoginPrefix(acl.LoginRuleOf(s.Owner)) }

@@ -113,3 +113,45 @@ func TestARotationAndADenialEndTheSessionsOfOneName(t *testing.T) {
 		require.ElementsMatch(t, []string{"other", "later"}, sessions(t, n))
 	})
 }
+
+func TestARestoreUndoesNoRevocation(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		n := raftstoretest.New(t, 1).Leader()
+		run(t, n, Config{Name: "host"})
+		denying := fsmtest.LoginRule("ci", "a", acl.ReadOnly)
+		apply(t, n, denying)
+		apply(t, n, fsmtest.LoginRule("old", "a", acl.ReadOnly))
+		own(t, n, "earlier", "again")
+		apply(t, n, &command.Acl{Step: command.Acl_DELETE_TOKEN, Id: "earlier"})
+		for id, name := range map[string]string{
+			"deleted": "shop", "rotated": "mail", "denied": "ci/shop", "old-rule": "old/shop",
+			"expired": "ci/mail", "destroyed": "cron", "after-revocation": "again",
+		} {
+			own(t, n, id, name)
+		}
+		backup := raftstoretest.Save(t, n, 0)
+
+		denying.DeniedNames = []string{"ci/shop"}
+		apply(t, n, denying)
+		apply(t, n, &command.Acl{Step: command.Acl_DELETE_TOKEN, Id: "deleted"})
+		apply(t, n, &command.Acl{Step: command.Acl_ROTATE_TOKEN, Id: "rotated", Sha256: make([]byte, sha256.Size)})
+		apply(t, n, &command.Acl{Step: command.Acl_DELETE_LOGIN_RULE, Id: "old"})
+		apply(t, n, &command.SessionDestroy{Id: "destroyed"})
+		time.Sleep(command.RevokedFor + time.Minute) // the markers and all tokens expire
+
+		restore := func(withACL bool) []string {
+			src, err := raftstoretest.Chain(t, backup).Source(t.Context(), nil)
+			require.NoError(t, err)
+			options := raftstore.RestoreOptions{By: acl.Unrestricted("test"), WithACL: withACL}
+			_, err = n.Store.Restore(t.Context(), src, options)
+			require.NoError(t, err)
+			time.Sleep(2 * time.Second)
+			return sessions(t, n)
+		}
+		for range 2 {
+			require.ElementsMatch(t, []string{"expired", "destroyed", "after-revocation"}, restore(false))
+			requireAuthor(t, n, "deleted", command.AuthorRevocation)
+		}
+		require.Len(t, restore(true), 7, "the tokens are back, too")
+	})
+}
