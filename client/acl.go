@@ -114,7 +114,7 @@ type Permissions struct {
 }
 
 // Bootstrap creates the first management token of a cluster. It works once, and only for a
-// client on a node's own machine.
+// client that runs on a node's machine, as root or as the node's user.
 func (a ACL) Bootstrap(ctx context.Context) (Token, error) {
 	return a.client.fetch[Token](ctx, &request{Method: http.MethodPost, Path: "/acl/bootstrap"})
 }

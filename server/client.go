@@ -110,6 +110,9 @@ var loopback = &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)}
 func (localConn) LocalAddr() net.Addr  { return loopback }
 func (localConn) RemoteAddr() net.Addr { return loopback }
 
+// InProcess is for socket.PeerUser.
+func (localConn) InProcess() {}
+
 // socketPair returns the ends of a connection. Unlike net.Pipe it has a buffer, without which the
 // API would disconnect a watch whose program takes long to handle one event.
 func socketPair() (a, b net.Conn, err error) {

@@ -3,6 +3,7 @@ package admission
 import (
 	"context"
 	"crypto/tls"
+	"errors"
 	"io"
 	"net"
 	"net/http"
@@ -72,6 +73,15 @@ type contextKey struct{}
 // ConnContext is for http.Server.ConnContext.
 func ConnContext(ctx context.Context, nc net.Conn) context.Context {
 	return context.WithValue(ctx, contextKey{}, unwrap(nc))
+}
+
+// PeerUser is socket.PeerUser for the connection of a request's context.
+func PeerUser(ctx context.Context) (uid int, err error) {
+	c := connOf(ctx)
+	if c == nil {
+		return 0, errors.New("the connection is unknown")
+	}
+	return socket.PeerUser(c.Conn)
 }
 
 // connOf returns the connection of a request's context; nil if no listener accepted it.

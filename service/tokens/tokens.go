@@ -10,7 +10,9 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/hex"
+	"fmt"
 	"maps"
+	"os"
 	"slices"
 	"time"
 
@@ -20,6 +22,7 @@ import (
 	"github.com/neogan74/konsul/internal/logformat"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/internal/security/login"
+	"github.com/neogan74/konsul/service/admission"
 	"github.com/neogan74/konsul/service/apierror"
 	"github.com/neogan74/konsul/service/permission"
 	"github.com/neogan74/konsul/service/request"
@@ -54,15 +57,30 @@ func New(b *request.Backend, node Node, consul Language) *Tokens {
 	}
 }
 
-var errRemoteBootstrap = apierror.New("forbidden", "the first token is only given to a client on the node's machine, "+
-	"over a loopback address and without a proxy or http.local_proxy; "+
-	"acl.bootstrap_token_file sets it without a request")
-
-// Bootstrap creates the first management token. It needs no token, so the caller must be on the
-// node's machine. The error is acl_bootstrapped if the cluster has had a first token.
-func (t *Tokens) Bootstrap(ctx context.Context, c *request.Caller) (wire.Token, error) {
+// mayBootstrap admits only a caller that could also read the node's files.
+func mayBootstrap(ctx context.Context, c *request.Caller) error {
+	refuse := func(to string) error {
+		return apierror.New("forbidden", "the first token is only given to %s; "+
+			"acl.bootstrap_token_file sets it without a request", to)
+	}
 	if !c.Origin().FromThisMachine() {
-		return wire.Token{}, errRemoteBootstrap
+		return refuse("a client on the node's machine, over a loopback address and without a proxy or http.local_proxy")
+	}
+	switch uid, err := admission.PeerUser(ctx); {
+	case err != nil:
+		return refuse(fmt.Sprintf("root or the node's user, and the client's user is unknown (%v)", err))
+	case uid != 0 && uid != os.Geteuid():
+		return refuse(fmt.Sprintf("root or the node's user %d, not to user %d", os.Geteuid(), uid))
+	}
+	return nil
+}
+
+// Bootstrap creates the first management token. It needs no token, so the caller must be root or
+// the node's user on the node's machine. The error is acl_bootstrapped if the cluster has had a
+// first token.
+func (t *Tokens) Bootstrap(ctx context.Context, c *request.Caller) (wire.Token, error) {
+	if err := mayBootstrap(ctx, c); err != nil {
+		return wire.Token{}, err
 	}
 	token, err := t.create(ctx, c, &command.Acl{
 		Step:        command.Acl_BOOTSTRAP,

@@ -89,16 +89,20 @@ func TestTheFirstTokenIsOnlyGivenOverLoopback(t *testing.T) {
 	t.Parallel()
 	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}}, apitest.NewLocal(t), nil)
 	for _, c := range []struct {
-		remote, local string
-		want          int
-	}{{"192.0.2.1", "127.0.0.1", 403}, {"127.0.0.1", "192.0.2.2", 403}, {"127.0.0.1", "127.0.0.1", 201}} {
+		remote, local, want string
+	}{
+		{"192.0.2.1", "127.0.0.1", "over a loopback address"},
+		{"127.0.0.1", "192.0.2.2", "over a loopback address"},
+		{"127.0.0.1", "127.0.0.1", "user is unknown"},
+	} {
 		ctx := context.WithValue(t.Context(), http.LocalAddrContextKey, &net.TCPAddr{IP: net.ParseIP(c.local)})
 		r := httptest.NewRequestWithContext(ctx, http.MethodPost, "http://localhost/acl/bootstrap", nil)
 		w := httptest.NewRecorder()
 		r.RemoteAddr = c.remote + ":1"
 		s.ServeHTTP(w, r)
-		if w.Code != c.want {
+		if w.Code != 403 || !strings.Contains(w.Body.String(), c.want) {
 			t.Errorf("from %s to %s: %d %s", c.remote, c.local, w.Code, w.Body)
 		}
 	}
+	s.Post("/acl/bootstrap", "").Want(201)
 }

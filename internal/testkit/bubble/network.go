@@ -214,6 +214,9 @@ func (c *conn) State() socket.State {
 	}
 }
 
+// InProcess is for socket.PeerUser.
+func (*conn) InProcess() {}
+
 func (c *conn) Read(b []byte) (n int, err error) {
 	s := c.in
 	s.update(func() {
