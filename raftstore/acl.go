@@ -3,10 +3,14 @@ package raftstore
 import (
 	"context"
 	"crypto/sha256"
+	"fmt"
 	"slices"
 	"time"
 
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/logformat"
+	"github.com/neogan74/konsul/internal/persistence/keys"
+	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/raftstore/datadir"
 )
 
@@ -22,24 +26,53 @@ const (
 func (s *Store) prepareACL() {
 	defer close(s.aclPrepared)
 	s.fsm.LimitTokensByLog(s.logs.GetLog)
-	wasReset := false
 	if !s.cfg.InMemory {
-		id, err := datadir.ACLReset(s.cfg.DataDir)
-		if err == nil && id != "" {
-			wasReset = s.proposeACL(&command.Acl{Step: command.Acl_RESET, Id: id}, true)
-			if !wasReset {
-				return
-			}
-			s.log.Warn("the cluster accepts a new first token: " +
-				"run `konsul acl bootstrap`, unless acl.bootstrap_token_file is set")
-			err = datadir.ACLResetDone(s.cfg.DataDir)
-		}
-		if err != nil {
+		if err := s.resetACL(); err != nil {
 			s.log.Error("resetting the first token", "error", err)
 		}
 	}
-	if s.cfg.BootstrapToken == [sha256.Size]byte{} {
-		return
+	if s.cfg.BootstrapToken != [sha256.Size]byte{} {
+		s.retryACL(s.proposeConfiguredToken)
+	}
+}
+
+// resetACL proposes the requested reset and its first token, if there is a request.
+func (s *Store) resetACL() error {
+	reset, err := datadir.ReadACLReset(s.cfg.DataDir)
+	if err != nil || reset.ID == "" {
+		return err
+	}
+	steps := []*command.Acl{{Step: command.Acl_RESET, Id: reset.ID}}
+	if len(reset.Hash) > 0 {
+		steps = append(steps,
+			&command.Acl{Step: command.Acl_BOOTSTRAP, Id: reset.ID, Description: "from a reset", Sha256: reset.Hash})
+	}
+	for _, m := range steps {
+		if !s.retryACL(func() error { return s.proposeACL(m) }) {
+			return nil
+		}
+	}
+	if len(reset.Hash) == 0 {
+		s.log.Warn("the cluster accepts a new first token: run `konsul acl bootstrap`")
+	}
+	return datadir.ACLResetDone(s.cfg.DataDir)
+}
+
+// proposeConfiguredToken proposes the first token of the configuration, unless the cluster has had
+// one. That includes a cluster that was reset, because it may have revoked this secret.
+func (s *Store) proposeConfiguredToken() error {
+	if state, _ := s.fsm.ACL(); state.Bootstrapped {
+		return nil
+	}
+	view, _, err := s.View(s.closing, ReadOptions{}) // this node may not have applied the reset yet
+	if err != nil {
+		return err
+	}
+	var all record.Acl
+	_, err = keys.Read(view, keys.ACLKey(), &all)
+	view.Close()
+	if err != nil || all.Bootstrapped || all.LastReset != "" {
+		return err
 	}
 	first := &command.Acl{
 		Step:        command.Acl_BOOTSTRAP,
@@ -47,8 +80,10 @@ func (s *Store) prepareACL() {
 		Description: "from the configuration",
 		Sha256:      s.cfg.BootstrapToken[:],
 	}
-	// A follower may not have applied its own reset yet, so its state does not count after one.
-	s.proposeACL(first, wasReset)
+	if s.Format() >= logformat.V7 {
+		first.SignInKey = s.cfg.BootstrapSignInKey
+	}
+	return s.proposeACL(first)
 }
 
 // tokenPoll is the interval of limitTokens.
@@ -68,23 +103,25 @@ func (s *Store) limitTokens() {
 	}
 }
 
-// proposeACL proposes a command until it is applied, also while there is no leader or no cluster
-// yet. The command may be repeated. Without force, it ends as soon as this node sees a first token.
-// It returns false if the store stops.
-func (s *Store) proposeACL(m *command.Acl, force bool) bool {
+// proposeACL proposes a first token or a reset, which may be repeated.
+func (s *Store) proposeACL(m *command.Acl) error {
+	res, err := s.Apply(context.Background(), Own("first token", m))
+	if err == nil && res.Code != command.Result_OK && res.Code != command.Result_ACL_BOOTSTRAPPED {
+		return fmt.Errorf("%v was refused with %v", m.Step, res.Code)
+	}
+	return err
+}
+
+// retryACL calls propose until it succeeds, also while there is no leader or no cluster yet. It
+// returns false if the store stops.
+func (s *Store) retryACL(propose func() error) bool {
 	for pause := aclRetry; ; pause = min(2*pause, aclRetryMax) {
-		state, _ := s.fsm.ACL()
-		if state.Bootstrapped && !force {
-			return true
-		}
 		changed := s.LeaderChanges()
-		res, err := s.Apply(context.Background(), Own("first token", m))
-		switch {
-		case err != nil:
-			s.log.Debug("proposing the first token or its reset failed", "step", m.Step, "error", err)
-		case res.Code == command.Result_OK, res.Code == command.Result_ACL_BOOTSTRAPPED:
+		err := propose()
+		if err == nil {
 			return true
 		}
+		s.log.Debug("proposing the first token or its reset failed", "error", err)
 		select {
 		case <-time.After(pause):
 		case <-changed:

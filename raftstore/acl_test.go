@@ -53,12 +53,12 @@ func TestResetOfTheFirstToken(t *testing.T) {
 			t.Fatal(code)
 		}
 		n := c.Nodes[1]
-		if err := offline.ResetACL(n.Config); !errors.Is(err, raftstore.ErrLocked) {
+		if err := offline.ResetACL(n.Config, nil); !errors.Is(err, raftstore.ErrLocked) {
 			t.Errorf("of a running node: %v", err)
 		}
 		n.Stop()
 		for range 2 {
-			if err := offline.ResetACL(n.Config); err != nil {
+			if err := offline.ResetACL(n.Config, nil); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -79,7 +79,7 @@ func TestResetOfTheFirstToken(t *testing.T) {
 			t.Errorf("after a start without a request: %v", code)
 		}
 		mustManage(t, c.Nodes[0], "found")
-		if err := offline.ResetACL(raftstoretest.Config(t, "none")); !errors.Is(err, raftstore.ErrBadConfig) {
+		if err := offline.ResetACL(raftstoretest.Config(t, "none"), nil); !errors.Is(err, raftstore.ErrBadConfig) {
 			t.Errorf("without a data directory: %v", err)
 		}
 	})
@@ -106,20 +106,35 @@ func TestTheFirstTokenOfTheConfiguration(t *testing.T) {
 	})
 }
 
-// A follower gets the result of its reset before it has applied the reset itself.
-func TestAResetAcceptsTheTokenOfTheConfiguration(t *testing.T) {
+// Each node may have a revoked secret in its configuration, and may start before it has the reset.
+func TestAResetRevivesNoTokenOfTheConfiguration(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		c := raftstoretest.New(t, 3)
+		revoked, next := sha256.Sum256([]byte("revoked")), sha256.Sum256([]byte("next"))
+		c := raftstoretest.New(t, 3, func(_ int, cfg *raftstore.Config) { cfg.BootstrapToken = revoked })
 		n := c.Nodes[0]
-		firstToken(t, n, "lost")
-		mustManage(t, n, "lost")
-		n.Stop()
-		if err := offline.ResetACL(n.Config); err != nil {
-			t.Fatal(err)
+		mustManage(t, n, "revoked")
+		state, _ := n.Store.FSM().ACL()
+		for id := range state.Tokens {
+			_, err := n.Store.Apply(t.Context(),
+				raftstore.Own("test", &command.Acl{Step: command.Acl_DELETE_TOKEN, Id: id}))
+			require.NoError(t, err)
 		}
-		n.Config.BootstrapToken = sha256.Sum256([]byte("configured"))
-		n.Start()
-		mustManage(t, n, "configured")
+		restart := func(n *raftstoretest.Node) *acl.State {
+			n.Start()
+			testkit.Eventually(t, "a ready node", func() error { return n.Store.Ready(testkit.Context(t)) })
+			state, _ := n.Store.FSM().ACL()
+			return state
+		}
+		n.Stop()
+		require.NoError(t, offline.ResetACL(n.Config, nil))
+		require.Empty(t, restart(n).Tokens)
+		c.Nodes[1].Stop()
+		require.Empty(t, restart(c.Nodes[1]).Tokens)
+
+		n.Stop()
+		require.NoError(t, offline.ResetACL(n.Config, next[:]))
+		require.Len(t, restart(n).Tokens, 1)
+		mustManage(t, c.Nodes[2], "next")
 	})
 }
 

@@ -99,8 +99,10 @@ type Config struct {
 	// Fatal is called when this replica cannot continue; it must end the process. Nil: panic.
 	Fatal func(error)
 	// BootstrapToken is the SHA-256 of a random secret. It becomes the first token if the cluster
-	// has had none. Zero: a client creates the first token.
+	// has had neither one nor a reset. Zero: a client creates the first token.
 	BootstrapToken [sha256.Size]byte
+	// BootstrapSignInKey is acl.SignInKey of that secret, or nil.
+	BootstrapSignInKey []byte
 	// TLS secures connections between nodes; nil for plain text.
 	TLS *nodetls.Credentials
 	// Network connects the nodes; nil for TCP.

@@ -1,13 +1,12 @@
 package server
 
 import (
-	"bytes"
 	"crypto/sha256"
 	"fmt"
-	"os"
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/internal/security/certs"
 	"github.com/neogan74/konsul/internal/security/encryption"
 	"github.com/neogan74/konsul/internal/security/nodetls"
@@ -20,6 +19,8 @@ type credentials struct {
 	peers      *nodetls.Credentials // to other nodes; nil for plain text
 	api        *certs.Files         // to clients; nil without HTTPS
 	firstToken [sha256.Size]byte    // hash of the secret in acl.bootstrap_token_file; zero if there is none
+	// firstSignInKey is acl.SignInKey of that secret.
+	firstSignInKey []byte
 }
 
 func openCredentials(cfg *config.Result, log hclog.Logger) (c credentials, err error) {
@@ -28,33 +29,18 @@ func openCredentials(cfg *config.Result, log hclog.Logger) (c credentials, err e
 		c.api, err = apiCertificates(cfg, log)
 	}
 	if err == nil && cfg.ACL.BootstrapTokenFile != "" {
-		c.firstToken, err = readFirstToken(cfg.ACL.BootstrapTokenFile)
+		err = c.readFirstToken(cfg.ACL.BootstrapTokenFile)
 	}
 	return c, secretfile.Explain(err)
 }
 
-// The length of a secret that an operator may choose. It is stored as a plain SHA-256, so it must
-// be random.
-const shortestSecret, longestSecret = 32, 256
-
-// readFirstToken returns the hash of the secret in a file. Errors do not quote it.
-func readFirstToken(path string) (hash [sha256.Size]byte, err error) {
-	const key = "acl.bootstrap_token_file"
-	if err := secretfile.Check(path); err != nil {
-		return hash, fmt.Errorf("%w: %s: %w", config.ErrInvalid, key, err)
-	}
-	text, err := os.ReadFile(path)
+func (c *credentials) readFirstToken(path string) error {
+	secret, err := secretfile.ReadToken(path)
 	if err != nil {
-		return hash, fmt.Errorf("%w: %s: %w", config.ErrInvalid, key, err)
+		return fmt.Errorf("%w: acl.bootstrap_token_file: %w", config.ErrInvalid, err)
 	}
-	secret := bytes.TrimSpace(text)
-	unprintable := bytes.ContainsFunc(secret, func(r rune) bool { return r <= ' ' || r > '~' })
-	if len(secret) < shortestSecret || len(secret) > longestSecret || unprintable {
-		return hash, fmt.Errorf("%w: %s: %s needs one random secret of %d to %d printable ASCII characters without "+
-			"spaces, such as `konsul keygen` prints",
-			config.ErrInvalid, key, path, shortestSecret, longestSecret)
-	}
-	return sha256.Sum256(secret), nil
+	c.firstToken, c.firstSignInKey = sha256.Sum256([]byte(secret)), acl.SignInKey(secret)
+	return nil
 }
 
 // reload reads the files again. After an error the old credentials stay in use.

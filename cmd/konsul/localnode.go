@@ -5,6 +5,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"fmt"
 	"os"
 	"strconv"
@@ -15,6 +16,7 @@ import (
 	"github.com/neogan74/konsul/internal/backup"
 	"github.com/neogan74/konsul/internal/localapi"
 	"github.com/neogan74/konsul/internal/security/encryption"
+	"github.com/neogan74/konsul/internal/security/secretfile"
 	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/datadir"
@@ -70,6 +72,20 @@ func (l localNode) Restore(ctx context.Context, to cli.RestoreTarget, src snapsh
 	}, err
 }
 
+// resetACL is the cli.ResetACL of this program.
+func resetACL(dataDir, secretFile string) error {
+	var hash []byte
+	if secretFile != "" {
+		secret, err := secretfile.ReadToken(secretFile)
+		if err != nil {
+			return secretfile.Explain(fmt.Errorf("--secret-file: %w", err))
+		}
+		sum := sha256.Sum256([]byte(secret))
+		hash = sum[:]
+	}
+	return offline.ResetACL(raftstore.Config{DataDir: dataDir}, hash)
+}
+
 // describeAccess says which tokens a node with cfg accepts on a restored directory. A restore does
 // not add the token of acl.bootstrap_token_file to the backup's tokens: it may have been deleted on
 // purpose.
@@ -79,7 +95,7 @@ func describeAccess(cfg *config.Result, dir string, acl *backup.ACLCounter) stri
 	case acl.Tokens > 0 && cfg.ACL.Enabled:
 		return restored + "Only these tokens are valid; acl.bootstrap_token_file adds none.\n" +
 			"If you have no management token among them, run `konsul acl bootstrap --reset --data-dir " + dir +
-			"` before you start the node."
+			"` before you start the node, and `konsul acl bootstrap` afterwards."
 	case acl.Tokens > 0:
 		return restored + "Start the node with acl.enabled set to true, or to false to ignore them."
 	case cfg.ACL.Enabled:

@@ -11,8 +11,6 @@ import (
 
 	"github.com/neogan74/konsul/cmd/konsul/internal/cli"
 	"github.com/neogan74/konsul/fsm/statecheck"
-	"github.com/neogan74/konsul/raftstore"
-	"github.com/neogan74/konsul/raftstore/offline"
 	"github.com/neogan74/konsul/server"
 	"github.com/neogan74/konsul/server/config"
 )
@@ -52,9 +50,7 @@ func rootCommand(p program, notify func()) *cobra.Command {
 	root.AddCommand(hostAgentCommand(p, notify))
 	root.AddCommand(cli.Commands(version, localNode{p.env})...)
 	offlineCommands(root, localNode{p.env})
-	root.AddCommand(cli.ACLCommand(func(dataDir string) error {
-		return offline.ResetACL(raftstore.Config{DataDir: dataDir})
-	}))
+	root.AddCommand(cli.ACLCommand(resetACL))
 	root.AddCommand(cli.BackupCommand(localNode{p.env}, statecheck.Backup))
 	groupCommands(root)
 	return root

@@ -27,7 +27,7 @@ import (
 //	cluster.json     the cluster, and node id and directory id once more, with a checksum
 //	checkpoint.json  where the next start continues (package raftstore)
 //	unsynced         a run without SyncWrites has begun, and has not closed its files
-//	acl-reset        the next start proposes a reset of the first token; the reset's id
+//	acl-reset        the next start proposes a reset of the first token; an ACLReset
 //	raft/            the log (package raftlog)
 //	snapshots/       Raft snapshots (package raftstore)
 //	engine/          the engine (packages store and history)

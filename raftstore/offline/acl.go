@@ -10,8 +10,9 @@ import (
 // ResetACL makes the cluster accept one more first token (command.Acl_BOOTSTRAP), for the case that
 // all management tokens are lost. It leaves a request in the data directory cfg.DataDir of a node
 // that is not running; the node proposes the reset after its next start. Policies and tokens stay.
-// Durable on return; repeating it changes nothing. Errors: ErrLocked, ErrBadConfig.
-func ResetACL(cfg raftstore.Config) error {
+// Unless hash is nil, the secret with this SHA-256 becomes that token. Durable on return; it replaces
+// an earlier request. Errors: ErrLocked, ErrBadConfig.
+func ResetACL(cfg raftstore.Config, hash []byte) error {
 	if err := datadir.CheckFormat(cfg.DataDir); err != nil {
 		return err
 	}
@@ -26,5 +27,5 @@ func ResetACL(cfg raftstore.Config) error {
 		return err
 	}
 	defer lock.Close()
-	return datadir.RequestACLReset(cfg.DataDir)
+	return datadir.RequestACLReset(cfg.DataDir, hash)
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"strings"
 )
 
 // Check returns an error if all users have access to a file, or if its group may change it. The
@@ -21,6 +22,29 @@ func Check(path string) error {
 			path, mode, mounted())
 	}
 	return nil
+}
+
+// The length of a token's secret that an operator may choose. It is stored as a plain SHA-256, so it
+// must be random.
+const shortestSecret, longestSecret = 32, 256
+
+// ReadToken checks a file with the secret for a new token, and returns the secret. Errors do not
+// quote it.
+func ReadToken(path string) (string, error) {
+	if err := Check(path); err != nil {
+		return "", err
+	}
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return "", err
+	}
+	secret := strings.TrimSpace(string(text))
+	unprintable := strings.ContainsFunc(secret, func(r rune) bool { return r <= ' ' || r > '~' })
+	if len(secret) < shortestSecret || len(secret) > longestSecret || unprintable {
+		return "", fmt.Errorf("%s needs one random secret of %d to %d printable ASCII characters without "+
+			"spaces, such as `konsul keygen` prints", path, shortestSecret, longestSecret)
+	}
+	return secret, nil
 }
 
 // Explain adds advice to the error for a file that the process may not read. It returns other

@@ -327,8 +327,9 @@ func TestTheFirstToken(t *testing.T) {
 	want("", "GET", "/health", 200)
 	want("", "GET", "/kv/a", 401)
 
-	reset := func() (string, error) {
-		out, err := exec.Command(n.Binary(), "acl", "bootstrap", "--reset", "--data-dir", n.DataDir).CombinedOutput()
+	reset := func(args ...string) (string, error) {
+		args = append([]string{"acl", "bootstrap", "--reset", "--data-dir", n.DataDir}, args...)
+		out, err := exec.Command(n.Binary(), args...).CombinedOutput()
 		return string(out), err
 	}
 	if out, err := reset(); fmt.Sprint(err) != "exit status 1" || !strings.Contains(out, "running") {
@@ -338,10 +339,22 @@ func TestTheFirstToken(t *testing.T) {
 	if out, err := reset(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	n.SetEnv("KONSUL_ACL_BOOTSTRAP_TOKEN_FILE", "")
 	n.Start()
 	n.WaitReady(testkit.Timeout)
 	want("", "POST", "/acl/bootstrap", 201)
 	want("", "POST", "/acl/bootstrap", 409)
 	want(secret, "GET", "/acl/tokens", 200)
+
+	n.Stop()
+	nextFile, next := filepath.Join(n.Dir, "next"), strings.TrimSpace(harness.NewSecret())
+	if err := os.WriteFile(nextFile, []byte(next+"\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if out, err := reset("--secret-file", nextFile); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	n.Start()
+	n.WaitReady(testkit.Timeout)
+	want(next, "GET", "/acl/tokens", 200)
+	want("", "POST", "/acl/bootstrap", 409)
 }

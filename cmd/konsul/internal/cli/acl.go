@@ -15,9 +15,12 @@ import (
 	"github.com/neogan74/konsul/client/clientenv"
 )
 
-// ACLCommand returns `konsul acl`. resetACL lets a stopped node allow one more bootstrap; nil =
-// there is no --reset.
-func ACLCommand(resetACL func(dataDir string) error) *cobra.Command {
+// ResetACL lets a stopped node allow one more bootstrap. Unless secretFile is "", the node then
+// creates the token with the secret in that file.
+type ResetACL func(dataDir, secretFile string) error
+
+// ACLCommand returns `konsul acl`. If resetACL is nil, there is no --reset.
+func ACLCommand(resetACL ResetACL) *cobra.Command {
 	f := &kvFlags{}
 	cmd := group("acl", "Manage tokens and policies",
 		"Manage tokens and policies, for clusters with acl.enabled. A policy is a named set of rules. A token has\n"+
@@ -30,29 +33,35 @@ func ACLCommand(resetACL func(dataDir string) error) *cobra.Command {
 	return cmd
 }
 
-func aclBootstrap(f *kvFlags, resetACL func(dataDir string) error) *cobra.Command {
+func aclBootstrap(f *kvFlags, resetACL ResetACL) *cobra.Command {
 	var reset bool
-	var dataDir, out string
+	var dataDir, secretFile, out string
 	cmd := &cobra.Command{
 		Use:   "bootstrap",
 		Short: "Create the first management token",
 		Long: "Create the first management token, which has all permissions. This works once\n" +
-			"per cluster, without a token, on the machine of a node.\n\n" +
+			"per cluster, without a token, on the machine of a node, as root or the node's user.\n\n" +
 			"If all management tokens are lost, stop a node and run the command with\n" +
-			"--reset and --data-dir. Then start the node and bootstrap again. Other tokens\n" +
-			"and all policies remain.",
+			"--reset and --data-dir. Then start the node and bootstrap again, unless you have\n" +
+			"passed --secret-file. Other tokens and all policies remain.",
 		Example: "  konsul acl bootstrap --out admin.token\n  konsul acl self --token-file admin.token",
 		Args:    args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if reset != (dataDir != "") {
 				return usage(cmd, "--reset and --data-dir must be used together")
 			}
+			if secretFile != "" && !reset {
+				return usage(cmd, "--secret-file needs --reset")
+			}
 			if reset {
-				if err := resetACL(dataDir); err != nil {
+				if err := resetACL(dataDir, secretFile); err != nil {
 					return explain("acl bootstrap --reset", err)
 				}
-				return f.done(cmd, map[string]any{"data_dir": dataDir},
-					"Start the node, then run `konsul acl bootstrap` on its machine.")
+				next := "Start the node, then run `konsul acl bootstrap` on its machine."
+				if secretFile != "" {
+					next = "Start the node. It creates a management token with the secret in " + secretFile + "."
+				}
+				return f.done(cmd, map[string]any{"data_dir": dataDir}, next)
 			}
 			f.noToken = true // KONSUL_TOKEN_FILE may name the file that is to be written
 			return f.run(cmd, "acl bootstrap", func(c *client.Client) error {
@@ -64,6 +73,7 @@ func aclBootstrap(f *kvFlags, resetACL func(dataDir string) error) *cobra.Comman
 	if resetACL != nil {
 		cmd.Flags().BoolVar(&reset, "reset", false, "allow one more bootstrap, from a stopped node")
 		cmd.Flags().StringVar(&dataDir, "data-dir", "", "with --reset: the stopped node's data directory")
+		cmd.Flags().StringVar(&secretFile, "secret-file", "", "with --reset: a file with a new secret for the token")
 	}
 	return cmd
 }
@@ -71,7 +81,8 @@ func aclBootstrap(f *kvFlags, resetACL func(dataDir string) error) *cobra.Comman
 func firstToken(cmd *cobra.Command, c *client.Client) (client.Token, error) {
 	token, err := c.ACL().Bootstrap(cmd.Context())
 	if errors.Is(err, client.ErrForbidden) { // the error is not about a token
-		text := "acl bootstrap: " + Reason(err) + "; run the command on that machine, with --http-addr localhost"
+		text := "acl bootstrap: " + Reason(err) +
+			"; run the command on that machine, with --http-addr localhost, as root or the node's user"
 		err = &ExitError{Code: exitFailed, Err: &explained{text: text, cause: err}}
 	}
 	return token, err
