@@ -114,7 +114,7 @@ func (r *runner) verifyNewest(ctx context.Context, all Catalog, reached reachabl
 		}
 		for _, i := range chain {
 			if time.Since(r.verified[i].at) > verifyInterval {
-				delete(r.verified, i)
+				r.locked(func() { delete(r.verified, i) })
 			}
 			if err := r.verify(ctx, i); err != nil {
 				return err
@@ -135,26 +135,26 @@ func (r *runner) verify(ctx context.Context, i Info) error {
 		err = &fileError{i.Name, err}
 	}
 	if err == nil || unusable(err) {
-		r.verified[i] = verification{time.Now(), err}
+		r.locked(func() { r.verified[i] = verification{time.Now(), err} })
 	}
 	return err
 }
 
-func (r *runner) read(ctx context.Context, i Info) error {
-	f, err := r.Store.Open(ctx, i.Name)
+func (s *Schedule) read(ctx context.Context, i Info) error {
+	f, err := s.Store.Open(ctx, i.Name)
 	if err != nil {
 		return err
 	}
 	defer f.Close()
 	var received int64
 	var content io.Reader = &countingReader{r: f, n: &received}
-	if r.Keys != nil {
+	if s.Keys != nil {
 		content, err = requireSealed(content)
 		if err != nil {
 			return err
 		}
 	}
-	err = verifyContent(ctx, content, r.Keys, i)
+	err = verifyContent(ctx, content, s.Keys, i)
 	if err != nil && !unusable(err) && received > costlyBytes {
 		return costlyError{err}
 	}
@@ -169,7 +169,7 @@ func (r *runner) forgetRemoved(all Catalog) {
 			kept[i] = known
 		}
 	}
-	r.verified = kept
+	r.locked(func() { r.verified = kept })
 }
 
 // unusable reports whether err means that this node could never restore a file.

@@ -35,7 +35,8 @@ type Schedule struct {
 
 	listing singleflight.Group
 	extra   *rate.Limiter // limits the full backups that start a new chain
-	// verified has the result of reading each file. Only the check of the current runner uses it.
+	// verified has the result of reading each file. Only the check of the current runner changes
+	// it, and holds mu for that.
 	verified map[Info]verification
 
 	mu     sync.Mutex
