@@ -20,16 +20,22 @@ func CheckFormat(dir string) error {
 		}
 	}
 	// Early versions of the first format kept term and vote here, so they seem to have lost
-	// VoteFile. Their backups are readable, unlike those of lower formats.
+	// VoteFile.
 	var log struct {
 		Stable map[string][]byte `json:"stable"`
 	}
 	_, err := statefile.Read(filepath.Join(LogDir(dir), LogStateFile), logformat.First, &log)
 	if err == nil && log.Stable != nil {
-		return fmt.Errorf("%w: the data directory %s is from a development version before format %d was final; "+
-			"keep it, run `konsul backup save FILE` with that version, "+
-			"then `konsul backup restore FILE --data-dir NEW-DIR` with this one",
-			logformat.ErrTooOld, dir, logformat.First)
+		return TooEarly(dir)
 	}
 	return nil
+}
+
+// TooEarly returns logformat.ErrTooOld for a data directory of logformat.First from before that
+// format was final. Its backups are readable, unlike those of lower formats.
+func TooEarly(dir string) error {
+	return fmt.Errorf("%w: the data directory %s is from a development version before format %d was final; "+
+		"keep it, run `konsul backup save FILE` with that version, "+
+		"then `konsul backup restore FILE --data-dir NEW-DIR` with this one",
+		logformat.ErrTooOld, dir, logformat.First)
 }

@@ -16,8 +16,9 @@ import (
 	"github.com/neogan74/konsul/test/harness"
 )
 
-// early returns a file that commit 2e89672b wrote, before format 6 was final: the data directory of
-// a node, or the backup that the node saved before it stopped.
+// early returns a file from before format 6 was final: the data directory of a node, the backup
+// that the node saved before it stopped, or its key. Commit 2e89672b wrote it, unless the name has
+// another one.
 func early(name string) string { return filepath.Join(harness.Root(), "test/compat/testdata", name) }
 
 // contents returns the files below dir.
@@ -56,6 +57,37 @@ func TestAnEarlyDirectoryIsRefusedUnchanged(t *testing.T) {
 		assert.Regexp(t, "development version.*konsul backup save.*konsul backup restore", string(out), args)
 		assert.NotRegexp(t, "damaged|cluster reset --", string(out), args)
 		require.True(t, assert.ObjectsAreEqual(before, contents(t, parent)), "%v has changed the files", args)
+	}
+}
+
+// These directories differ from the final format in their history: the first in every block, the
+// second only in the summaries, which are encrypted.
+func TestADirectoryWithAnEarlyHistoryIsRefusedUnchanged(t *testing.T) {
+	t.Parallel()
+	key, err := os.ReadFile(early("early-65f27e92.key"))
+	require.NoError(t, err)
+	keyFile := filepath.Join(t.TempDir(), "key") // see privateCopy
+	require.NoError(t, os.WriteFile(keyFile, key, 0o600))
+	for commit, env := range map[string][]string{
+		"8f77c3d8": {},
+		"65f27e92": {"KONSUL_ENCRYPTION_KEY_FILE=" + keyFile},
+	} {
+		_, n := fixture("").cluster(t)
+		parent := t.TempDir()
+		require.NoError(t, harness.Shell("tar -xzof %q -C %q", early("early-"+commit+".tar.gz"), parent))
+		before := contents(t, parent)
+		for _, args := range [][]string{
+			{"agent", "--port=0", "--dns-addr=", "--raft-bind-addr=127.0.0.1:0"},
+			{"cluster", "recover", "--yes"},
+		} {
+			cmd := exec.CommandContext(testkit.Context(t), n.Binary(), append(args, "--data-dir", "data")...)
+			cmd.Dir, cmd.Env = parent, env
+			out, err := cmd.CombinedOutput()
+			require.Error(t, err, commit, args)
+			assert.Regexp(t, "development version.*konsul backup save.*konsul backup restore", string(out), commit)
+			assert.NotContains(t, string(out), "damaged", commit)
+			require.True(t, assert.ObjectsAreEqual(before, contents(t, parent)), "%v has changed %s", args, commit)
+		}
 	}
 }
 

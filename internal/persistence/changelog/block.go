@@ -23,12 +23,18 @@ import (
 const (
 	blockHeader = 9
 	blockFormat = 3
+	// earlyBlockFormat was never released.
+	earlyBlockFormat = 2
 	// maxBlock bounds the memory that a damaged length can allocate, in bytes.
 	maxBlock = 8 << 20
 )
 
 var (
 	errDamaged = errors.New("damaged")
+	// IsEarly looks for these two.
+	errEarlyBlock = fmt.Errorf("%w: a block has an earlier format", errDamaged)
+	errFields     = fmt.Errorf("%w: a block ends inside a field", errDamaged)
+
 	castagnoli = crc32.MakeTable(crc32.Castagnoli)
 )
 
@@ -54,6 +60,9 @@ func encodeBlock(buf, plain, place []byte, sealer *encryption.Sealer) []byte {
 
 // decodeBlock is the inverse of encodeBlock. All errors are errDamaged.
 func decodeBlock(block, place []byte, sealer *encryption.Sealer) (plain []byte, err error) {
+	if len(block) >= blockHeader && block[8] == earlyBlockFormat {
+		return nil, errEarlyBlock
+	}
 	if len(block) < blockHeader || block[8] != blockFormat {
 		return nil, fmt.Errorf("%w: a block has an unknown format", errDamaged)
 	}

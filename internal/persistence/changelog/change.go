@@ -3,7 +3,6 @@ package changelog
 import (
 	"cmp"
 	"encoding/binary"
-	"fmt"
 	"slices"
 )
 
@@ -98,7 +97,7 @@ type decoder struct {
 
 func (d *decoder) fail() {
 	d.rest = nil
-	d.err = fmt.Errorf("%w: a block ends inside a field", errDamaged)
+	d.err = errFields
 }
 
 func (d *decoder) number() uint64 {

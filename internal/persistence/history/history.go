@@ -90,6 +90,13 @@ type namedLog struct {
 	asked   attempts
 }
 
+func sealer(key []byte) *encryption.Sealer { return encryption.DeriveSealer(key, "history") }
+
+// IsEarly is changelog.IsEarly for the history with this Options.Root and Options.EncryptionKey.
+func IsEarly(root string, key []byte) bool {
+	return changelog.IsEarly(changelog.Options{Dir: filepath.Join(root, Dir, "keys"), Sealer: sealer(key)})
+}
+
 // Open opens the logs, and continues after the engine's published index. The logs may be ahead of
 // it; the first commit cuts them.
 //
@@ -107,7 +114,7 @@ func Open(closing context.Context, engine Storage, o Options) (_ *History, err e
 		}
 		if o.Root != "" && !o.Off {
 			files.Dir = filepath.Join(o.Root, Dir, l.name)
-			files.Sealer = encryption.DeriveSealer(o.EncryptionKey, "history")
+			files.Sealer = sealer(o.EncryptionKey)
 		}
 		if l == &h.keys {
 			files.HasBecomeNoise = h.hasBecomeNoise

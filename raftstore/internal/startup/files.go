@@ -16,6 +16,7 @@ import (
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/disk/filesys"
 	"github.com/neogan74/konsul/internal/failpoint"
+	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/persistence/store"
 	"github.com/neogan74/konsul/internal/security/encryption"
@@ -72,6 +73,10 @@ func Open(o Options, forRecovery bool) (f *Files, from Origin, err error) {
 	keys, err := openKeys(o)
 	if err != nil {
 		return f, from, err
+	}
+	// datadir.CheckFormat cannot find this, because it has no keys.
+	if f.dir != "" && history.IsEarly(filepath.Join(f.dir, store.EngineDir), keys.EngineKey()) {
+		return f, from, datadir.TooEarly(f.dir)
 	}
 	unsynced := f.dir != "" && datadir.Unsynced(f.dir)
 	if unsynced {
