@@ -14,7 +14,8 @@ import (
 // candidacy keeps this node from becoming the leader while it cannot do that work.
 type candidacy struct {
 	*node
-	timer *electionTimer
+	timer    *electionTimer
+	shortLog *shortLog
 	// duplicateID is set by SetDuplicateID.
 	duplicateID atomic.Bool
 	// steppedDown is when this node last stepped down because it committed nothing.
@@ -35,6 +36,9 @@ func (c *candidacy) mayCampaign(asked bool) bool {
 		return false
 	}
 	if c.duplicateID.Load() || c.Removed() || c.Diverged() != nil || c.disk.BelowReserve() || c.appendFailed() {
+		return false
+	}
+	if c.id.LostEngine() && !c.shortLog.mayElect(c.LastLog()) {
 		return false
 	}
 	// A leader that has stepped down often has the longest log, and would be elected again.

@@ -86,7 +86,7 @@ func newDivergenceChecks(n *node, isLeader func() bool) (*divergence.LogMatch, *
 
 // admitMessage returns an error for a message of another node that Raft must not get.
 func (s *Store) admitMessage(from raft.ServerID, cmd any) error {
-	if err := s.Diverged(); err != nil {
+	if err := cmp.Or(s.Diverged(), s.shortLog.admit(cmd)); err != nil {
 		return err
 	}
 	return s.logMatch.Admit(from, cmd)

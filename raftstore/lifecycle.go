@@ -35,6 +35,7 @@ func (s *Store) loops(ticks *clustertime.Ticker) []loop {
 		{"commit notices", s.sendCommits},
 		{"staleness", func() { s.every(leadershipPoll, s.staleness.NoteLeading) }},
 		{"first catch-up", s.becomeReadable},
+		{"logs of the voters", s.shortLog.watch},
 		{"ticker", ticks.Run},
 		{"checkpoints", func() { s.every(checkpointPoll, s.machine.checkpoints.check) }},
 		{"snapshots", func() { s.schedule.Run(s.stopping, s.raft) }},

@@ -34,7 +34,7 @@ func (r *reader) Readable() error {
 // that state and the state of the last checkpoint. A rebuilt engine has only the newest snapshot.
 func (r *reader) keptState(checkpoint uint64) bool {
 	index := r.id.CaughtUp()
-	return index > 0 && r.db.Published() >= max(index, checkpoint)
+	return index > 0 && !r.id.LostEngine() && r.db.Published() >= max(index, checkpoint)
 }
 
 // becomeReadable catches up with the first leader, also if no client asks for a linearizable read,

@@ -26,6 +26,8 @@ type clusterRecord struct {
 	LacksHistory bool `json:"lacks_history,omitempty"`
 	// CaughtUp is the index at which this node first had the state of its cluster; 0 = never.
 	CaughtUp uint64 `json:"caught_up,omitempty"`
+	// LostEngine is set from the loss of the engine until this node has caught up again.
+	LostEngine bool `json:"lost_engine,omitempty"`
 	// Diverged is the evidence that this node's data differs from the majority's; "" = none.
 	Diverged string `json:"diverged,omitempty"`
 	// Format is the newest format of the log that was applied here, or the one with which this node
@@ -177,9 +179,17 @@ func (id *Identity) SetRemoved(removed bool) error {
 // CaughtUp returns the index at which this node first had the state of its cluster; 0 = never.
 func (id *Identity) CaughtUp() uint64 { return id.record().CaughtUp }
 
-// SetCaughtUp records that index, unless one is recorded. Durable on return.
+// SetCaughtUp records that index, unless one is recorded, and ends LostEngine. Durable on return.
 func (id *Identity) SetCaughtUp(index uint64) error {
-	return id.update(func(rec *clusterRecord) { rec.CaughtUp = cmp.Or(rec.CaughtUp, index) })
+	return id.update(func(rec *clusterRecord) { rec.CaughtUp, rec.LostEngine = cmp.Or(rec.CaughtUp, index), false })
+}
+
+// LostEngine reports whether this node has lost its engine, and has not caught up since.
+func (id *Identity) LostEngine() bool { return id.record().LostEngine }
+
+// SetLostEngine begins LostEngine. Durable on return.
+func (id *Identity) SetLostEngine() error {
+	return id.update(func(rec *clusterRecord) { rec.LostEngine = true })
 }
 
 // LacksHistory reports whether this node has joined a cluster, and has not copied its history yet.

@@ -156,6 +156,13 @@ func removeUnusedDirs(root, live string, log hclog.Logger) error {
 	return statefile.Sweep(root)
 }
 
+// Exists reports whether an engine has been opened in data directory dir, and is still there. It
+// may be damaged.
+func Exists(dir string) (bool, error) {
+	found, err := filesys.Glob(dir, EngineDir+"/*/"+stateFile)
+	return len(found) > 0, err
+}
+
 // Reset makes an empty engine directory the live one in data directory dir. It is for a node whose
 // engine is corrupt and that rebuilds it from its snapshot. The next Open removes the old files.
 // The engine must be closed.

@@ -104,6 +104,7 @@ func Open(o Options, forRecovery bool) (f *Files, from Origin, err error) {
 	}
 	d := decision{
 		Options:     o,
+		id:          f.ID,
 		keys:        keys,
 		log:         f.Log,
 		term:        f.Log.Stable.Term(),

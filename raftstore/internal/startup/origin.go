@@ -51,6 +51,7 @@ func (o Origin) MadeAt() time.Time {
 // decision finds the origin and opens the engine, which is kept if it can be trusted.
 type decision struct {
 	Options
+	id          *datadir.Identity
 	keys        *encryption.Directory
 	log         *raftlog.Log
 	term        uint64 // of Raft
@@ -238,10 +239,16 @@ func (d *decision) checkLog(base *raft.SnapshotMeta) error {
 
 // engine opens the engine, or a new one (fresh) if it cannot be trusted.
 func (d *decision) engine(snapIndex uint64) (db *mvcc.DB, fresh bool, err error) {
+	if err := d.noteMissingEngine(); err != nil {
+		return nil, false, err
+	}
 	var why string
 	db, err = d.open()
 	switch {
 	case errors.Is(err, mvcc.ErrCorrupt):
+		if err := d.noteLostEngine(); err != nil {
+			return nil, false, err
+		}
 		why = err.Error()
 	case err != nil:
 		return nil, false, err
@@ -271,6 +278,29 @@ func (d *decision) engine(snapIndex uint64) (db *mvcc.DB, fresh bool, err error)
 	}
 	db, err = d.reset(db, why, snapIndex)
 	return db, true, err
+}
+
+func (d *decision) noteMissingEngine() error {
+	if d.DataDir == "" {
+		return nil
+	}
+	if exists, err := store.Exists(d.DataDir); exists || err != nil {
+		return err
+	}
+	return d.noteLostEngine()
+}
+
+// noteLostEngine records that nothing shows whether the log has lost entries after the checkpoint.
+// Call it before a new engine hides the loss. A node without a term has acknowledged nothing, and
+// the operator of one that did not sync has accepted the risk.
+func (d *decision) noteLostEngine() error {
+	if d.term == 0 || d.unsynced {
+		return nil
+	}
+	if err := d.id.SetLostEngine(); err != nil {
+		return fmt.Errorf("recording the loss of the engine: %w", err)
+	}
+	return nil
 }
 
 // reset closes db, which may be nil, and opens an empty engine in its place.
