@@ -22,10 +22,10 @@ var engineFaults = map[string]func(t *testing.T, dir string){
 
 // lostWrite returns a stopped cluster of three. The first node has committed a write together with
 // the second one, which has then lost its engine and the end of its log. The third lacks the write.
-func lostWrite(t *testing.T, loseEngine func(*testing.T, string)) (c *raftstoretest.Cluster, all []*raftstoretest.Node) {
+func lostWrite(t *testing.T, loseEngine func(*testing.T, string)) (*raftstoretest.Cluster, []*raftstoretest.Node) {
 	t.Helper()
-	c = raftstoretest.New(t, 3)
-	all = append([]*raftstoretest.Node{c.Leader()}, c.Followers()...)
+	c := raftstoretest.New(t, 3)
+	all := append([]*raftstoretest.Node{c.Leader()}, c.Followers()...)
 	all[0].MustPut("before", "1")
 	c.CheckEqual()
 	all[2].Stop()

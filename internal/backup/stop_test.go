@@ -42,6 +42,7 @@ func TestAStopSavesTheLastWrites(t *testing.T) {
 }
 
 func TestAStopReplacesABrokenChain(t *testing.T) {
+	const replaced = "100 100-110 110-120 120"
 	remove := func(s *site) { require.NoError(s.t, os.Remove(s.path(s.catalog()[1]))) }
 	for name, c := range map[string]struct {
 		event    func(*site)
@@ -51,8 +52,8 @@ func TestAStopReplacesABrokenChain(t *testing.T) {
 	}{
 		"increment lost":        {remove, 5, false, "100 110-120 120-125 125"},
 		"lost while idle":       {remove, 0, true, "100 110-120 120"},
-		"full overwritten":      {func(s *site) { s.flip(s.catalog()[0], time.Second) }, 0, false, "100 100-110 110-120 120"},
-		"bit flipped, not read": {func(s *site) { s.flip(s.catalog()[1], 0) }, 0, true, "100 100-110 110-120 120"},
+		"full overwritten":      {func(s *site) { s.flip(s.catalog()[0], time.Second) }, 0, false, replaced},
+		"bit flipped, not read": {func(s *site) { s.flip(s.catalog()[1], 0) }, 0, true, replaced},
 	} {
 		bubble.Run(t, name, func(t *testing.T) {
 			s := newSite(t)
