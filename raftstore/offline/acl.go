@@ -10,8 +10,8 @@ import (
 // ResetACL makes the cluster accept one more first token (command.Acl_BOOTSTRAP), for the case that
 // all management tokens are lost. It leaves a request in the data directory cfg.DataDir of a node
 // that is not running; the node proposes the reset after its next start. Policies and tokens stay.
-// Unless hash is nil, the secret with this SHA-256 becomes that token. Durable on return; it replaces
-// an earlier request. Errors: ErrLocked, ErrBadConfig.
+// Unless hash is nil, the secret with this SHA-256 becomes that token. Durable on return; it
+// replaces an earlier request. Errors: ErrLocked, ErrBadConfig.
 func ResetACL(cfg raftstore.Config, hash []byte) error {
 	if err := datadir.CheckFormat(cfg.DataDir); err != nil {
 		return err

@@ -65,7 +65,7 @@ func SignInKey(secret string) ed25519.PublicKey {
 }
 
 func signingKey(secret string) ed25519.PrivateKey {
-	// The secret is the message. As the key of HMAC, a long one would be replaced by its stored hash.
+	// The secret is the message, because HMAC would replace a long key by its SHA-256.
 	seed := hmac.New(sha256.New, []byte("konsul sign-in"))
 	seed.Write([]byte(secret))
 	return ed25519.NewKeyFromSeed(seed.Sum(nil))

@@ -24,8 +24,8 @@ func Check(path string) error {
 	return nil
 }
 
-// The length of a token's secret that an operator may choose. It is stored as a plain SHA-256, so it
-// must be random.
+// The length of a token's secret that an operator may choose. It is stored as a plain SHA-256, so
+// it must be random.
 const shortestSecret, longestSecret = 32, 256
 
 // ReadToken checks a file with the secret for a new token, and returns the secret. Errors do not
