@@ -12,8 +12,8 @@ import (
 	"github.com/neogan74/konsul/client/wire"
 )
 
-// Difference is a key that differs between two states: in its existence, its value, its flags, or
-// in whether it expires.
+// Difference is a key that differs between two states: in its existence, its value, its flags or
+// its TTL. The renewal of a TTL is no difference.
 type Difference struct {
 	Key string
 	// Kind is "created", "updated" or "deleted".

@@ -123,3 +123,21 @@ func TestDiffOfTwoPrefixesNeedsToReadBoth(t *testing.T) {
 	}
 	exitsWithInput(t, "", "kv diff app/dev app/test", 0, "may not read counts as missing")
 }
+
+func TestADiffShowsAChangedTTL(t *testing.T) {
+	t.Parallel()
+	node := servertest.New(t)
+	run := func(args ...string) string {
+		_, out, errs := command(t, nil, append(args, "--http-addr="+node.Addr())...)
+		return out + errs
+	}
+	put := func(ttl string) string {
+		run("kv", "put", "k", "v", "--ttl="+ttl)
+		entry, err := node.Client().Get(t.Context(), "k")
+		require.NoError(t, err)
+		return fmt.Sprint(entry.ModifyIndex)
+	}
+	good, bad := put("48h"), put("2h")
+	require.Regexp(t, `expires in: 4[78]h\S+ -> [12]h`, run("kv", "show", bad))
+	require.Contains(t, run("kv", "rollback", "--key=k", "--yes", "--to="+good), "1 reverted")
+}

@@ -30,7 +30,7 @@ type ApplyOptions struct {
 	Items map[string][]byte
 	// Flags, if not nil, has the flags of the items; an item that it lacks gets 0.
 	Flags map[string]uint64
-	// TTLs has the items that expire.
+	// TTLs has the items that expire. An otherwise equal key with a longer TTL keeps it.
 	TTLs map[string]time.Duration
 	// From is the state that is compared; zero = the newest. Later writes are kept.
 	From wire.Point
@@ -70,6 +70,8 @@ func (k *KV) Apply(
 			ApplyOptions: o,
 			plan:         plan,
 			visit:        visit,
+			clusterTime:  k.node.ClusterTime(),
+			wallTime:     record.WallMicros(time.Now()),
 			states:       comparison{storedKeys{from, o.Prefix}, itemSet(o.Items)},
 		}
 		if err := a.run(); err != nil {
@@ -142,6 +144,8 @@ type applier struct {
 	plan   *planner
 	states comparison
 	extra  leftKeys
+	// clusterTime and wallTime are those of the start, as in record.KV.
+	clusterTime, wallTime int64
 
 	visit                 func(Difference) error
 	visited, visitedBytes int
@@ -163,7 +167,7 @@ func (a *applier) manages(key []byte) bool {
 	return isItem || a.Prune
 }
 
-// readItem is comparison.read for items, and adds their flags and whether they expire.
+// readItem is comparison.read for items, and adds their flags and deadlines.
 func (a *applier) readItem(states comparison, key []byte) (Difference, error) {
 	d, err := states.read(key)
 	if err != nil || d.After == nil {
@@ -173,7 +177,16 @@ func (a *applier) readItem(states comparison, key []byte) (Difference, error) {
 	if a.Flags != nil {
 		d.After.Flags = a.Flags[string(key)]
 	}
-	d.After.Deadline = int64(a.TTLs[string(key)]) // SameContent compares it only with 0
+	ttl, expires := a.TTLs[string(key)]
+	if !expires {
+		return d, nil
+	}
+	d.After.Deadline, d.After.Time = a.clusterTime+int64(ttl), a.wallTime
+	// A backup and a pulled directory have the time that a key had left. The key may have been
+	// renewed since, and must not expire before its next renewal.
+	if d.Before.GetDeadline() > d.After.Deadline && sameValue(d.Before, d.After) {
+		d.After = d.Before
+	}
 	return d, nil
 }
 

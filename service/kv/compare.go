@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"time"
 
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/persistence/history"
@@ -180,13 +181,31 @@ func (d Difference) size() int {
 	return len(d.Key) + len(d.Before.GetValue()) + len(d.After.GetValue())
 }
 
-// SameContent reports whether two records, which may be nil, have the same value and flags, and
-// both or neither expire. It ignores locks and the length of a TTL.
+// SameContent reports whether two records, which may be nil, have the same value, flags and TTL. It
+// ignores locks.
 func SameContent(a, b *record.KV) bool {
 	if a == nil || b == nil {
 		return a == b
 	}
-	return bytes.Equal(a.Value, b.Value) && a.Flags == b.Flags && (a.Deadline == 0) == (b.Deadline == 0)
+	return sameValue(a, b) && sameTTL(a, b)
+}
+
+func sameValue(a, b *record.KV) bool { return a.Flags == b.Flags && bytes.Equal(a.Value, b.Value) }
+
+// ttlTolerance allows for the clocks of two nodes, and for the time that a write takes.
+const ttlTolerance = 3 * time.Second
+
+// sameTTL reports whether neither record expires, or the later one may be a renewal of the other.
+// A record has only a deadline. A renewal moves it forward, by at most the time between the two
+// writes, because cluster time is never faster than real time. Renewals must be no difference, or a
+// rollback would give the key of a running program its old deadline.
+func sameTTL(a, b *record.KV) bool {
+	if a.Deadline == 0 || b.Deadline == 0 {
+		return a.Deadline == b.Deadline
+	}
+	moved := time.Duration(b.Deadline - a.Deadline)
+	elapsed := time.Duration(b.Time-a.Time) * time.Microsecond
+	return min(elapsed, 0)-ttlTolerance <= moved && moved <= max(elapsed, 0)+ttlTolerance
 }
 
 // openPair opens two unfiltered states, of which the caller must check the order. The earlier one

@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/fsm/command"
-	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/service/apierror"
 	"github.com/neogan74/konsul/service/request"
 )
@@ -166,7 +165,7 @@ func (c *committer) withoutChanged(chunk []plannedWrite, earlier *earlierAttempt
 			// value could make the loop in write go on forever.
 			op.Cas = new(current.GetModifyIndex())
 			rest = append(rest, w)
-		case !hasResult(current, op):
+		case !SameContent(current, w.wanted):
 			err = c.report.addConflict(c.ctx, v, since, "")
 		default: // already done
 			c.report.unchanged++
@@ -183,12 +182,4 @@ func (c *committer) withoutChanged(chunk []plannedWrite, earlier *earlierAttempt
 // do. A lock or a renewed TTL shows that a client relies on its write, so they never cancel.
 func ChangedBack(d Difference) bool {
 	return SameContent(d.Before, d.After) && d.After.GetSession() == "" && d.After.GetDeadline() == 0
-}
-
-// hasResult reports whether a key is already as op would leave it.
-func hasResult(current *record.KV, op *command.Op) bool {
-	if op.Kind == command.Op_DELETE {
-		return current == nil
-	}
-	return SameContent(current, &record.KV{Value: op.Value, Flags: op.Flags, Deadline: op.Ttl})
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/service/request"
 )
 
@@ -37,6 +38,8 @@ type planner struct {
 type plannedWrite struct {
 	op       *command.Op
 	replaced Version
+	// wanted has the content that op gives the key; nil for a deletion.
+	wanted *record.KV
 	// from is the state that the condition of op refers to.
 	from request.View
 	// merged is set if the value keeps the edits of the replaced change.
@@ -94,6 +97,7 @@ func (p *planner) addWrite(d Difference, w plannedWrite) (err error) {
 	if len(p.chunk) == 0 {
 		p.report.chunks++
 	}
+	w.wanted = d.After
 	w.replaced, err = p.replacedWrite(d)
 	if err != nil {
 		return err

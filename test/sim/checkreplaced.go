@@ -32,7 +32,7 @@ func (c *checker) checkReplaced(p *plan, got loggedChange, end uint64) {
 	var possible []loggedChange
 	for _, v := range c.between(p.begin, end) {
 		state := v.index
-		if contentOf(v.keys[got.Key]) != contentOf(p.old[got.Key]) {
+		if !sameContent(v.keys[got.Key], p.old[got.Key]) {
 			state = p.response.From
 		}
 		want := c.lastChange(state, got.Key)

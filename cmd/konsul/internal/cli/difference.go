@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/internal/textdiff"
@@ -27,8 +28,11 @@ func entryDiffHiding(before, after *client.Entry, hidesStored bool) string {
 	if after != nil && a.Flags != b.Flags {
 		fmt.Fprintf(&out, "  flags: %d -> %d\n", a.Flags, b.Flags)
 	}
-	if after != nil && (a.ExpiresIn == 0) != (b.ExpiresIn == 0) {
+	switch {
+	case after != nil && (a.ExpiresIn == 0) != (b.ExpiresIn == 0):
 		fmt.Fprintf(&out, "  expires: %s -> %s\n", yesNo(a.ExpiresIn != 0), yesNo(b.ExpiresIn != 0))
+	case after != nil && a.ExpiresIn != b.ExpiresIn && sameContent(before, after): // only the TTL differs
+		fmt.Fprintf(&out, "  expires in: %v -> %v\n", a.ExpiresIn.Round(time.Second), b.ExpiresIn.Round(time.Second))
 	}
 	for line := range strings.Lines(valueDiff(a.Value, b.Value, hidesStored)) {
 		out.WriteString("  " + escapeControls(line))
