@@ -47,7 +47,7 @@ func (b *bootstrapper) vote(req BootstrapRequest) (BootstrapResponse, error) {
 		return BootstrapResponse{OK: true}, nil
 	case b.cfg.BootstrapExpect == 0 || req.Expect != b.cfg.BootstrapExpect:
 		return BootstrapResponse{Reason: "this node has a different bootstrap_expect"}, nil
-	case req.Protection != b.cfg.Protection:
+	case !sameProtection(req.Protection, b.cfg.Protection):
 		return BootstrapResponse{Reason: otherProtection}, nil
 	case b.store.ClusterID() != "" && b.votes.decided() == nil:
 		return BootstrapResponse{Reason: "this node is joining cluster " + b.store.ClusterID()}, nil

@@ -184,7 +184,7 @@ func (b *bootstrapper) runPhase(
 			return nil, nil, b.finish(ctx, a.Value)
 		case a.NodeID != members[i].ID: // a different node responds at its address
 			continue
-		case a.Protection != b.cfg.Protection: // a node of an earlier version agrees anyway
+		case !sameProtection(a.Protection, b.cfg.Protection): // a node of an earlier version agrees anyway
 			b.faults.reportRefusal(fmt.Errorf("no cluster forms with node %s: %s", a.NodeID, otherProtection))
 			continue
 		case !a.OK:

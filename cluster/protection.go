@@ -10,26 +10,45 @@ import (
 	"github.com/neogan74/konsul/raftstore"
 )
 
-// Every member has all data, so one node without tokens or encryption exposes it. See DESIGN.md,
-// "No new member weakens the cluster".
+// Every member has all data, and serves all requests, so one node with less protection exposes it.
+// See DESIGN.md, "No new member weakens the cluster".
 
 // protectionField is the Field of the InvalidError that refuses such a node.
 const protectionField = "protection"
 
 // demands returns the protection that this node demands of new members.
 func (c Config) demands() Protection {
-	return Protection{Tokens: c.Protection.Tokens, Encryption: c.Protection.Encryption && !c.AdmitUnencrypted}
+	p := c.Protection
+	p.Encryption = p.Encryption && !c.AdmitUnencrypted
+	return p
 }
 
-// checkProtection refuses the node id if it lacks a protection that member demands.
-func checkProtection(id string, has Protection, member string, demands Protection) error {
-	var options []string
+// missingOptions returns the options that a node needs to meet demands.
+func missingOptions(has, demands Protection) (options []string) {
 	if demands.Tokens && !has.Tokens {
 		options = append(options, "acl.enabled: true")
 	}
 	if demands.Encryption && !has.Encryption {
 		options = append(options, "persistence.encryption.key_file (and an empty data directory)")
 	}
+	if demands.Audit && !has.Audit {
+		options = append(options, "audit.file")
+	}
+	for _, prefix := range demands.HistoryExclude {
+		if !slices.ContainsFunc(has.HistoryExclude, func(own string) bool { return strings.HasPrefix(prefix, own) }) {
+			options = append(options, fmt.Sprintf("%q in persistence.history_exclude", prefix))
+		}
+	}
+	return options
+}
+
+func sameProtection(a, b Protection) bool {
+	return len(missingOptions(a, b)) == 0 && len(missingOptions(b, a)) == 0
+}
+
+// checkProtection refuses the node id if it lacks a protection that member demands.
+func checkProtection(id string, has Protection, member string, demands Protection) error {
+	options := missingOptions(has, demands)
 	if len(options) == 0 {
 		return nil
 	}
@@ -72,9 +91,6 @@ func (l *leader) checkNewMember(ctx context.Context, req JoinRequest) error {
 	default:
 		return nil
 	}
-	if has.Tokens && has.Encryption {
-		return nil
-	}
 	others := slices.DeleteFunc(servers, func(s raftstore.Server) bool { return s.ID == req.NodeID })
 	for _, member := range l.poller.askServers(ctx, others) {
 		if member == nil {
@@ -88,5 +104,6 @@ func (l *leader) checkNewMember(ctx context.Context, req JoinRequest) error {
 }
 
 // otherProtection is the reason why two nodes form no cluster with each other.
-const otherProtection = "the nodes protect the data differently: give all of them the same acl.enabled, " +
-	"the same version, and persistence.encryption.key_file or none"
+const otherProtection = "the nodes protect the data differently: give all of them the same version, " +
+	"acl.enabled and persistence.history_exclude, and give all or none of them " +
+	"persistence.encryption.key_file and audit.file"

@@ -138,6 +138,26 @@ func TestOneProtectedMemberKeepsWeakerNodesOut(t *testing.T) {
 	})
 }
 
+func TestANewNodeNeedsTheAuditLogAndTheExcludedPrefixes(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		excluding := func(prefixes ...string) cluster.Protection {
+			return cluster.Protection{Tokens: true, Encryption: true, Audit: true, HistoryExclude: prefixes}
+		}
+		c := startProtected(t, fullProtection)
+		c.restart(excluding("db/password/", "secret/"), c.Followers()[0]) // members change one by one
+		c.WaitVoters(3, c.Nodes...)
+
+		n := c.Add(0)
+		n.Join = []string{c.Leader().API}
+		c.restart(fullProtection, n)
+		requireOutside(t, n, "audit.file")
+		c.restart(excluding("secret/a", "db/"), n)
+		requireOutside(t, n, `start it with "secret/" in persistence.history_exclude;`)
+		c.restart(excluding("secret/", "db/"), n)
+		c.WaitVoters(4, c.Nodes...)
+	})
+}
+
 func TestEncryptionIsTurnedOnAndOffByReplacingNodes(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := startProtected(t, cluster.Protection{})
@@ -156,7 +176,10 @@ func TestEncryptionIsTurnedOnAndOffByReplacingNodes(t *testing.T) {
 }
 
 func TestNodesWithDifferentProtectionFormNoCluster(t *testing.T) {
-	for name, p := range map[string]cluster.Protection{"tokens": tokensOnly, "encryption": encryptionOnly} {
+	for name, p := range map[string]cluster.Protection{
+		"tokens": tokensOnly, "encryption": encryptionOnly,
+		"audit": {Audit: true}, "history": {HistoryExclude: []string{"secret/"}},
+	} {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				c := newProtected(t)

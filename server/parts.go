@@ -92,7 +92,14 @@ func (s *Server) clusterConfig() cluster.Config {
 		Backup:          s.backupStatus,
 	}
 	atRest := s.cfg.Persistence.Encryption
-	cfg.Protection = cluster.Protection{Tokens: s.cfg.ACL.Enabled, Encryption: atRest.KeyFile != ""}
+	cfg.Protection = cluster.Protection{
+		Tokens:     s.cfg.ACL.Enabled,
+		Encryption: atRest.KeyFile != "",
+		Audit:      s.cfg.Audit.File != "",
+	}
+	for _, prefix := range s.cfg.Persistence.HistoryExclude { // JSON cannot carry other bytes
+		cfg.Protection.HistoryExclude = append(cfg.Protection.HistoryExclude, strings.ToValidUTF8(prefix, "\ufffd"))
+	}
 	cfg.AdmitUnencrypted = atRest.AdmitUnencrypted
 	if s.creds.api != nil {
 		cfg.ClientTLS = s.creds.api.Client

@@ -76,15 +76,18 @@ func TestTheOptionsOfANodeDecideWhetherItMayJoin(t *testing.T) {
 	key, token := secretFile(t)
 	tls, tokens, encrypted := "--tls-cluster-key-file="+key, "--acl-enabled", "--persistence-encryption-key-file="+key
 	dir := "--data-dir=" + t.TempDir()
-	first := start(t, nil, dir, tls, tokens, encrypted, "--acl-bootstrap-token-file="+key)
+	audit, exclude := "--audit-file="+t.TempDir()+"/audit.log", "--persistence-history-exclude=password"
+	first := start(t, nil, dir, tls, tokens, encrypted, audit, exclude, "--acl-bootstrap-token-file="+key)
 	_, err := first.client(token).Put(t.Context(), "password", []byte("hunter2"))
 	require.NoError(t, err)
 	join := func(args ...string) *testNode {
 		return launch(t, nil, append(args, "--data-dir="+t.TempDir(), tls, "--join="+first.Addr())...)
 	}
 	for want, args := range map[string][]string{
-		"start it with acl.enabled: true;":              {encrypted, "--acl-enabled=false"},
+		"start it with acl.enabled: true;":              {encrypted, audit, exclude, "--acl-enabled=false"},
 		"start it with persistence.encryption.key_file": {tokens},
+		"start it with audit.file;":                     {tokens, encrypted, exclude},
+		"in persistence.history_exclude;":               {tokens, encrypted, audit},
 	} {
 		n := join(args...)
 		n.logs(want)

@@ -3,6 +3,7 @@ package native
 import (
 	"cmp"
 	"net/http"
+	"reflect"
 	"time"
 
 	"github.com/neogan74/konsul/api"
@@ -82,7 +83,7 @@ func (h memberHandlers) join(r *api.Request) (err error) {
 	switch {
 	case len(in.Join) == 0:
 		res, err = h.admin.Join(r.Context(), r.Caller(), in.JoinRequest)
-	case in.JoinRequest == wire.JoinRequest{}:
+	case reflect.ValueOf(in.JoinRequest).IsZero():
 		res, err = h.admin.JoinTo(r.Context(), r.Caller(), in.Join)
 	default:
 		err = apierror.BadRequest("join makes this node join a cluster, the other fields add a node to this one: " +

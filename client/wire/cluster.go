@@ -142,6 +142,9 @@ type JoinRequest struct {
 type Protection struct {
 	Tokens     bool `json:"tokens,omitzero"`     // its API requires tokens
 	Encryption bool `json:"encryption,omitzero"` // it encrypts its data directory
+	Audit      bool `json:"audit,omitzero"`      // it writes an audit log
+	// HistoryExclude has the prefixes of the keys whose old values it does not keep.
+	HistoryExclude []string `json:"history_exclude,omitempty"`
 }
 
 // JoinResult is the result of a join: the node is in the Raft configuration.

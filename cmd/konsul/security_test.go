@@ -84,7 +84,8 @@ func TestAnOperatorAdmitsANodeWithItsOwnCertificate(t *testing.T) {
 	}
 	member := start(t, nil, args("n1", "--audit-file="+audit)...)
 	token := firstToken(t, member)
-	n, started := launch(t, nil, args("n2", "--bootstrap-expect=0", "--join="+member.url)...)
+	n, started := launch(t, nil, args("n2", "--bootstrap-expect=0", "--join="+member.url,
+		"--audit-file="+t.TempDir()+"/audit.log")...)
 	join := []string{"cluster", "join", member.url, "--timeout=1m", "--http-addr", n.address(started)}
 	n.logs("to admit node n2")
 
