@@ -197,3 +197,17 @@ func TestWatchPrefixStartsWithoutAMajority(t *testing.T) {
 	put("20")
 	require.Equal(t, "20", string(state().Entries["app/pool"].Value))
 }
+
+func TestCommandsRefuseAnIndexThatTheClusterHasNotReached(t *testing.T) {
+	t.Parallel()
+	node := filledNode(t, "new", 0)
+	for _, args := range []string{
+		"watch --from=900", "diff --from=900", "diff --from=2 --to=900", "rollback --prefix=db/ --to=900 --yes",
+		"undo 900 --yes",
+	} {
+		code, out, errs := command(t, nil, strings.Fields("kv "+args+" --http-addr="+node.Addr())...)
+		require.NotZero(t, code, args)
+		require.Contains(t, errs, "newer than the newest", args)
+		require.Empty(t, out, args)
+	}
+}

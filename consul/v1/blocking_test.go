@@ -149,6 +149,30 @@ func TestALaggingNodeReturnsNoIndexThatItHasNotReached(t *testing.T) {
 	})
 }
 
+// Consul's clients ignore a response that has their own index.
+func TestAnIndexOfAnotherClusterIsNotReturned(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s := startMember(t, service.Config{})
+		s.PutAll([]string{`/v1/kv/app/a new`, `/v1/agent/service/register {"Name":"web"}`, `/v1/session/create {}`})
+		reached := s.Put("/kv/other", "").Index()
+		s.Put("/kv/other", "").Want(200)
+		for _, target := range []string{
+			"/v1/kv/app/a?", "/v1/kv/app/?recurse&", "/v1/health/service/web?", "/v1/catalog/services?",
+			"/v1/catalog/nodes?", "/v1/session/list?",
+		} {
+			want := s.Get(target).Want(200)
+			for foreign, waits := range map[uint64]bool{reached: true, reached + 100: false} {
+				begin := time.Now()
+				got := s.Get(fmt.Sprintf("%sindex=%d&wait=1m", target, foreign))
+				assert.Equal(t, waits, time.Since(begin) >= time.Minute, target)
+				assert.Equal(t, string(want.Body), string(got.Body), target)
+				assert.Equal(t, indexOf(t, want), indexOf(t, got), target)
+				assert.NotEqual(t, foreign, indexOf(t, got), target)
+			}
+		}
+	})
+}
+
 // A request sorts the instances of a node only if it may read few. The order is the same.
 func TestTheServicesOfALargeNode(t *testing.T) {
 	t.Parallel()

@@ -180,9 +180,12 @@ func TestBlockingQueriesOfSessionsAndEvents(t *testing.T) {
 			if c.target == "/v1/event/list?" { // which has the other event, too
 				at = consulIndex(t, s.Get(c.target))
 			}
-			if got := consulIndex(t, s.Get(fmt.Sprintf("%sindex=%d&wait=20ms", c.target, at))); got != at {
-				t.Fatalf("after the wait: index %d, want %d", got, at)
+			start := time.Now()
+			got := consulIndex(t, s.Get(fmt.Sprintf("%sindex=%d&wait=20ms", c.target, at)))
+			if want := consulIndex(t, s.Get(c.target)); got != want || time.Since(start) < 20*time.Millisecond {
+				t.Fatalf("after %v: index %d, want %d", time.Since(start), got, want)
 			}
+			at = got
 			response := make(chan *apitest.Response)
 			go func() { response <- s.Get(fmt.Sprintf("%sindex=%d&wait=10s", c.target, at)) }()
 			synctest.Wait()

@@ -66,7 +66,9 @@ func (q *Query) level() acl.Level {
 
 // Result is the result of a Query. It must be closed.
 type Result struct {
-	// Index is the index for the next blocking query. It stays the same while the scope does.
+	// Index is the index for the next blocking query. It stays the same while the scope does. It
+	// may be below Query.After, which can be from another cluster: a client that got its own index
+	// back would ignore the response.
 	Index uint64
 	// Body is the response if it is shared, and must not be modified. Otherwise it is nil, and the
 	// frontend streams its response from View.
@@ -108,9 +110,6 @@ func (r *Reader) Query(ctx context.Context, c *request.Caller, q Query) (*Result
 		}
 	}()
 	if q.Wait > 0 {
-		if v.Index() >= q.After { // otherwise the response may lack changes up to that index
-			res.Index = max(res.Index, q.After) // another node may have returned a later one
-		}
 		err = r.share(ctx, c, &q, res, version)
 	}
 	if err == nil && res.View != nil {
