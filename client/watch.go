@@ -55,8 +55,8 @@ type Event struct {
 	// Key is the key; of a service the name and id, as in "web/web-1".
 	Key string
 	// Instance is the new instance of a put; of a delete only Name and ID are set. nil in
-	// a watch of keys. Its field Healthy ignores the instance's node, whose changes cause no
-	// events; WatchService includes the node.
+	// a watch of keys. An instance that depends on its node also gets a put when the node
+	// fails or recovers.
 	Instance *Instance
 	// Entry is the new entry of a put; of a delete only its Key is set.
 	Entry Entry
@@ -73,7 +73,7 @@ type Event struct {
 type Change struct {
 	// Index is that of the log entry. A watch with this From continues after the change.
 	Index uint64
-	// Events has at least one event, in the order of their keys. It belongs to the caller.
+	// Events has at least one event, in a watch of keys in their order. It belongs to the caller.
 	Events []Event
 }
 

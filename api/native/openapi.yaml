@@ -546,7 +546,7 @@ paths:
 
         The request has exactly one of `key`, `prefix`, `service` and `services`. `state` needs `prefix`.
         `consistency` and `max_stale` need `state`.
-        `healthy` in an event covers only the instance's own checks, because a change of its node causes no event.
+        If a node fails or recovers, each instance that depends on it gets an event.
       x-permission: "keys: read or services: read for each name"
       parameters:
         - {name: key, in: query, schema: {type: string}, description: Watch this key.}
@@ -3108,6 +3108,8 @@ components:
       properties:
         tokens: {type: boolean}
         encryption: {type: boolean}
+        audit: {type: boolean}
+        history_exclude: {type: array, items: {type: string}}
     Joined:
       type: object
       required: [message, cluster_id, node_id, leader_id, voter]

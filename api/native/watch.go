@@ -10,7 +10,7 @@ import (
 	"github.com/neogan74/konsul/api/internal/sse"
 	"github.com/neogan74/konsul/api/jsonbody"
 	"github.com/neogan74/konsul/client/wire"
-	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/internal/registry"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/service"
@@ -142,9 +142,9 @@ func readWatchSubject(r *api.Request) (o watches.Options, err error) {
 	return o, nil
 }
 
-// appendServiceEvent appends an instance to an event. Its field healthy does not include the checks
-// of the node, because their changes cause no events of the service.
-func appendServiceEvent(r *api.Request, s *record.Service) (err error) {
-	r.Out, err = jsonbody.Append(r.Out, convert.Instance(r.Caller(), registry.Instance{Service: s}))
+// appendServiceEvent appends the instance of an event.
+func appendServiceEvent(r *api.Request, e *fsm.Event) (err error) {
+	in := registry.Instance{Service: e.Service, NodeStatus: e.NodeStatus}
+	r.Out, err = jsonbody.Append(r.Out, convert.Instance(r.Caller(), in))
 	return err
 }

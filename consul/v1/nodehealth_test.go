@@ -3,6 +3,7 @@ package v1_test
 import (
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/api/apitest"
+	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
@@ -83,6 +85,113 @@ func TestBlockingReadsWakeWhenTheMemberIsLost(t *testing.T) {
 			require.Less(t, time.Since(begin), 30*time.Second, target)
 		}
 	})
+}
+
+// healthChanges returns the next changes of a watch of services, each as "ID=HEALTHY ...".
+func healthChanges(t *testing.T, watch *apitest.Events, n int) (all []string) {
+	t.Helper()
+	var change []string
+	for len(all) < n {
+		f := watch.Next()
+		type instance struct {
+			ID      string
+			Healthy bool
+		}
+		var e struct {
+			instance
+			Prev *instance
+		}
+		apitest.Parse(t, []byte(f.Data), &e)
+		if f.Event == "delete" {
+			e.instance = instance{"deleted:" + e.ID, e.Prev.Healthy}
+		}
+		require.NotEqual(t, "error", f.Event, f.Data)
+		change = append(change, fmt.Sprint(e.ID, "=", e.Healthy))
+		if f.ID != "" {
+			all = append(all, strings.Join(change, " "))
+			change = nil
+		}
+	}
+	return all
+}
+
+func TestAWatchOfServicesIncludesTheHealthOfNodes(t *testing.T) {
+	t.Parallel()
+	s := startMember(t, service.Config{})
+	from := s.Node.Published()
+	watches := map[string]*apitest.Events{}
+	open := func(kind string) {
+		for _, subject := range []string{"service=web", "services=true"} {
+			watches[kind+" "+subject] = s.Watch(fmt.Sprintf("/watch?prev&from=%d&%s", from, subject))
+		}
+	}
+	check := func() {
+		for name, watch := range watches {
+			want := []string{
+				"native=true", "a=true", "a=false", "b=false", "a=true b=true", "a=false b=false",
+				"deleted:a=false", "b=true", "deleted:native=true",
+			}
+			if strings.HasSuffix(name, "true") {
+				want = slices.Insert(want, 4, "db=false")
+				want[5], want[6], want[8] = "db=true "+want[5], "db=false "+want[6], "db=true "+want[8]
+			}
+			require.Equal(t, want, healthChanges(t, watch, len(want)), name)
+		}
+		clear(watches)
+	}
+	open("live")
+	s.PutAll([]string{
+		`/services/web {"id":"native","address":"10.0.0.9","port":80}`,
+		`/v1/agent/service/register {"Name":"web","ID":"a"}`,
+	})
+	s.SetLost(true)
+	s.PutAll([]string{
+		`/v1/agent/service/register {"Name":"web","ID":"b"}`,
+		`/v1/agent/service/register {"Name":"db"}`,
+		`/checks/disk {"passive":true,"status":"warning"}`,
+	})
+	s.SetLost(false)
+	s.PutAll([]string{
+		`/v1/agent/maintenance?enable=true`,
+		`/v1/agent/service/deregister/a`,
+		`/v1/agent/maintenance?enable=false`,
+	})
+	s.Delete("/services/web?id=native").Want(200)
+	check()
+
+	open("resumed")
+	check()
+
+	for range 16 { // more than the recent changes that a node keeps in memory
+		s.Put("/kv/later", strings.Repeat("v", command.MaxValueLen)).Want(200)
+	}
+	s.Node.RaiseWatermark(t)
+	open("from the history")
+	check()
+}
+
+func TestAWatchReportsEachInstanceOfALargeNodeOnce(t *testing.T) {
+	t.Parallel()
+	s := startMember(t, service.Config{})
+	set := func(i int, address string) *command.Part {
+		return &command.Part{ServiceSet: &record.Service{
+			Name: "web", Id: fmt.Sprint(i), Node: apitest.LocalID, Address: address, DependsOnNode: true,
+		}}
+	}
+	var want []string
+	for chunk := range 20 {
+		b := new(command.Batch)
+		for i := chunk * 50; i < (chunk+1)*50; i++ {
+			b.Parts = append(b.Parts, set(i, "h"))
+			want = append(want, fmt.Sprint(i, "=false"))
+		}
+		s.Node.Apply0(b, command.Type_TYPE_BATCH)
+	}
+	watch := s.Watch("/watch?service=web")
+	lost := &record.Node{Id: apitest.LocalID, Name: "one", Address: "10.0.0.1", Member: true, Lost: true}
+	s.Node.Apply0(&command.Batch{Parts: []*command.Part{set(7, "moved"), {NodeSet: lost}}}, command.Type_TYPE_BATCH)
+	got := strings.Fields(healthChanges(t, watch, 1)[0])
+	require.Equal(t, slices.Sorted(slices.Values(want)), slices.Sorted(slices.Values(got)))
 }
 
 func TestTheReasonOfAMaintenanceMayBeInvalidUTF8(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
-// Event is one change of a key, an instance of a service or a check of a node, as a watcher sees
+// Event is one change of a key, an instance of a service, a node or its check, as a watcher sees
 // it. It is shared between watchers: do not modify it.
 type Event struct {
 	// Index is the Raft index of the entry that made the change; the events of
@@ -27,9 +27,11 @@ type Event struct {
 	Name, ID string
 	// Service is the new record of the instance; nil if Deleted.
 	Service *record.Service
+	// NodeStatus is as in registry.Instance. Only service/watches sets it, in its own copy.
+	NodeStatus record.Status
 
-	// Node is the node of a node's check, whose id is ID; empty for everything else. Such an event
-	// has no record.
+	// Node is the id of a node that has changed, or whose check ID has; empty for everything else.
+	// Such an event has no record.
 	Node string
 }
 
@@ -48,6 +50,10 @@ func newEvent(c *history.Change) (*Event, error) {
 	}
 	if node, id, ok := keys.NodeCheckName(c.Key); ok {
 		ev.Node, ev.ID = node, id
+		return ev, nil
+	}
+	if node, ok := keys.NodeID(c.Key); ok {
+		ev.Node = node
 		return ev, nil
 	}
 	name, id, ok := keys.ServiceName(c.Key)

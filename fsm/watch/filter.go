@@ -11,8 +11,8 @@ import (
 // service or of all, the checks of one node or of all. The first field that is set
 // applies.
 type Filter struct {
-	// Sessions, Nodes and UserEvents select all records of their kind. These records have no Event,
-	// so the fields are only for WaitChange.
+	// Sessions, Nodes and UserEvents select all records of their kind. They are only for
+	// WaitChange.
 	Sessions, Nodes, UserEvents bool
 	// NodeChecks selects the checks of all nodes. The checks of an instance are part
 	// of the instance.
@@ -27,6 +27,9 @@ type Filter struct {
 	Key []byte
 	// Prefix is the start of the keys to watch; empty means every key.
 	Prefix []byte
+
+	// WithNodes adds the records and the checks of all nodes to Services or Service.
+	WithNodes bool
 }
 
 // OfPrefix reports whether the filter selects the keys with Prefix.
@@ -41,6 +44,21 @@ func (f Filter) OfPrefix() bool {
 type target struct {
 	stored []byte
 	exact  bool
+	// nodes adds the keys for which isOfNode is true.
+	nodes bool
+}
+
+// isOfNode reports whether a stored key is that of a node or of one of its checks.
+func isOfNode(stored []byte) bool {
+	return bytes.HasPrefix(stored, []byte(keys.CheckPrefix)) || bytes.HasPrefix(stored, []byte(keys.NodePrefix))
+}
+
+// backlog returns a reader of the target's changes in the history.
+func (t target) backlog(h *history.History) *history.Backlog {
+	if t.nodes {
+		return h.BacklogOfAny([]byte(keys.CheckPrefix), []byte(keys.NodePrefix), t.stored)
+	}
+	return h.Backlog(t.stored, t.exact)
 }
 
 func (f Filter) target() target {
@@ -56,9 +74,9 @@ func (f Filter) target() target {
 	case f.Node != "":
 		return target{stored: keys.NodeChecks(f.Node)}
 	case f.Services:
-		return target{stored: []byte(keys.ServicePrefix)}
+		return target{stored: []byte(keys.ServicePrefix), nodes: f.WithNodes}
 	case f.Service != "":
-		return target{stored: keys.ServiceInstances(f.Service)}
+		return target{stored: keys.ServiceInstances(f.Service), nodes: f.WithNodes}
 	case f.Key != nil:
 		return target{stored: keys.KVKey(f.Key), exact: true}
 	}
@@ -69,7 +87,7 @@ func (t target) matches(stored []byte) bool {
 	if t.exact {
 		return bytes.Equal(stored, t.stored)
 	}
-	return bytes.HasPrefix(stored, t.stored)
+	return bytes.HasPrefix(stored, t.stored) || (t.nodes && isOfNode(stored))
 }
 
 // affectedBy reports whether a change may affect the target.

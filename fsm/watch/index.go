@@ -14,6 +14,8 @@ type watchIndex struct {
 	prefixes map[string]*bucket
 	lengths  []prefixLength // ordered
 	count    int
+	// ofNodes has the watchers whose target includes the nodes. They are in a bucket, too.
+	ofNodes map[*watcher]struct{}
 }
 
 // bucket holds the watchers of one target.
@@ -26,7 +28,7 @@ type bucket struct {
 type prefixLength struct{ length, buckets int }
 
 func newWatchIndex() watchIndex {
-	return watchIndex{exact: make(map[string]*bucket), prefixes: make(map[string]*bucket)}
+	return watchIndex{exact: map[string]*bucket{}, prefixes: map[string]*bucket{}, ofNodes: map[*watcher]struct{}{}}
 }
 
 func (x *watchIndex) add(w *watcher) {
@@ -45,6 +47,9 @@ func (x *watchIndex) add(w *watcher) {
 	w.bucket, w.pos = b, len(b.watchers)
 	b.watchers = append(b.watchers, w)
 	x.count++
+	if w.nodes {
+		x.ofNodes[w] = struct{}{}
+	}
 }
 
 // remove removes a watcher; a second call does nothing.
@@ -60,6 +65,7 @@ func (x *watchIndex) remove(w *watcher) {
 	b.watchers = b.watchers[:last]
 	w.bucket = nil
 	x.count--
+	delete(x.ofNodes, w)
 	if last > 0 {
 		return
 	}
@@ -84,6 +90,11 @@ func (x *watchIndex) countLength(length, by int) {
 
 // notify wakes the watchers of a stored key.
 func (x *watchIndex) notify(stored []byte, index uint64) {
+	if len(x.ofNodes) > 0 && isOfNode(stored) {
+		for w := range x.ofNodes {
+			w.notify(index)
+		}
+	}
 	if b, ok := x.exact[string(stored)]; ok {
 		b.notify(index)
 	}

@@ -63,6 +63,13 @@ func (s *State) NodeStatus(id string) record.Status {
 	return n.status()
 }
 
+// NodeStatus is State.NodeStatus, and reads only the records of that node.
+func (v View) NodeStatus(id string) (record.Status, error) {
+	w := &writer{State: newState(v.Index())}
+	err := loadNode(v.View, id, w.set)
+	return w.NodeStatus(id), err
+}
+
 func (n *node) status() record.Status {
 	switch {
 	case n.critical > 0, n.record.GetMember() && n.record.Lost:

@@ -207,8 +207,10 @@ func (v *filteredView) NodeCheck(node, id string) (*record.Check, error) {
 	return v.all.NodeCheck(node, id)
 }
 
-// Node and UserEvents do not filter: package registry checks the permissions for their results.
-func (v *filteredView) Node(id string) (*record.Node, error) { return v.all.Node(id) }
+// Node, NodeStatus and UserEvents do not filter: their callers check the permissions for the
+// results.
+func (v *filteredView) Node(id string) (*record.Node, error)        { return v.all.Node(id) }
+func (v *filteredView) NodeStatus(id string) (record.Status, error) { return v.all.NodeStatus(id) }
 func (v *filteredView) UserEvents(cache *registry.EventCache, agent string) ([]*record.UserEvent, error) {
 	return v.all.UserEvents(cache, agent)
 }

@@ -51,6 +51,22 @@ type Backlog struct {
 	rest changelog.Position
 }
 
+// BacklogOfAny returns a Backlog of the stored keys with one of the prefixes, which must be in
+// order, and of kinds that share a log.
+func (h *History) BacklogOfAny(prefixes ...[]byte) *Backlog {
+	b := h.Backlog(prefixes[0], false)
+	b.filter.To = keys.PrefixEnd(prefixes[len(prefixes)-1])
+	b.filter.Allowed = func(key []byte) (ok bool, next []byte) {
+		for _, prefix := range prefixes {
+			if ok := bytes.HasPrefix(key, prefix); ok || bytes.Compare(key, prefix) < 0 {
+				return ok, prefix
+			}
+		}
+		return false, nil
+	}
+	return b
+}
+
 // Backlog returns a Backlog of the stored keys with prefix or, if exact, of that one key. They must
 // be of one kind that has a history. It reads nothing yet.
 func (h *History) Backlog(prefix []byte, exact bool) *Backlog {

@@ -73,6 +73,12 @@ func SessionID(stored []byte) (string, bool) {
 // NodeKey returns the stored key of a node.
 func NodeKey(id string) []byte { return path(NodePrefix, Fold(id)) }
 
+// NodeID is the inverse of NodeKey.
+func NodeID(stored []byte) (string, bool) {
+	id, ok := bytes.CutPrefix(stored, []byte(NodePrefix))
+	return idOf(string(id)), ok
+}
+
 // UserEventKey returns the stored key of a slot for a user event.
 func UserEventKey(slot byte) []byte { return append([]byte(UserEventPrefix), slot) }
 
