@@ -16,9 +16,9 @@ import (
 	"github.com/neogan74/konsul/test/harness"
 )
 
-// BenchmarkCPUOfAPlainPut compares the CPU time of three nodes for single HTTP puts with that of the
-// released commit. The speed of a machine drifts by more than the bound, so the two clusters take
-// short turns, and the median ratio of neighbouring turns counts. Each round has new clusters.
+// BenchmarkCPUOfAPlainPut compares the CPU time of three nodes for single HTTP puts with that of
+// the released commit. The speed of a machine drifts by more than the bound, so the two clusters
+// take short turns, and the median ratio of neighbouring turns counts. Each round has new clusters.
 func BenchmarkCPUOfAPlainPut(b *testing.B) {
 	const rounds, turns, callers = 5, 20, 64
 	programs := []string{buildReleased(b), harness.Binary(b, harness.Plain)}
