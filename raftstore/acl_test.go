@@ -90,6 +90,7 @@ func TestTheFirstTokenOfTheConfiguration(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := raftstoretest.New(t, 3, func(_ int, cfg *raftstore.Config) {
 			cfg.BootstrapToken = sha256.Sum256([]byte("configured"))
+			cfg.BootstrapSignInKey = acl.SignInKey("configured")
 		})
 		for _, n := range c.Nodes {
 			if err := n.Store.Ready(testkit.Context(t)); err != nil {
@@ -100,8 +101,10 @@ func TestTheFirstTokenOfTheConfiguration(t *testing.T) {
 			}
 			mustManage(t, n, "configured")
 		}
-		if state, _ := c.Leader().Store.FSM().ACL(); len(state.Tokens) != 1 {
-			t.Errorf("%d tokens", len(state.Tokens))
+		state, _ := c.Leader().Store.FSM().ACL()
+		require.Len(t, state.Tokens, 1)
+		for _, token := range state.Tokens {
+			require.Equal(t, acl.SignInKey("configured"), token.SignInKey)
 		}
 	})
 }

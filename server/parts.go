@@ -41,16 +41,17 @@ func (s *Server) storeConfig(keys *encryption.Keys, metrics prometheus.Registere
 	raft := s.cfg.Raft
 	data := s.cfg.Persistence
 	return raftstore.Config{
-		NodeID:         raft.NodeID,
-		DataDir:        data.DataDir,
-		InMemory:       s.cfg.InMemory(),
-		BindAddr:       raft.BindAddr,
-		AdvertiseAddr:  raft.AdvertiseAddr,
-		TLS:            s.creds.peers,
-		BootstrapToken: s.creds.firstToken,
-		SyncWrites:     data.SyncWrites,
-		Encryption:     keys,
-		Badger:         data.Badger.EngineOptions(),
+		NodeID:             raft.NodeID,
+		DataDir:            data.DataDir,
+		InMemory:           s.cfg.InMemory(),
+		BindAddr:           raft.BindAddr,
+		AdvertiseAddr:      raft.AdvertiseAddr,
+		TLS:                s.creds.peers,
+		BootstrapToken:     s.creds.firstToken,
+		BootstrapSignInKey: s.creds.firstSignInKey,
+		SyncWrites:         data.SyncWrites,
+		Encryption:         keys,
+		Badger:             data.Badger.EngineOptions(),
 		History: mvcc.History{Limits: history.Limits{
 			Retention: data.HistoryRetention, DiskShare: data.HistoryShare, ShortLived: data.HistoryExclude,
 		}},

@@ -1299,7 +1299,7 @@ paths:
       operationId: createFirstToken
       tags: [acl]
       summary: Create the first token, with the policy `management`
-      description: This works once, on the node's machine, over a loopback address and without a proxy.
+      description: This works once, for root or the node's user, over a loopback address and without a proxy.
       x-permission: nothing
       security: []
       responses:
