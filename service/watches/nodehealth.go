@@ -109,7 +109,8 @@ func (h *nodeHealth) takeInstances() (events []fsm.Event, err error) {
 		e := &events[i]
 		h.moveTo(e.Index)
 		if node, ok := dependency(e.Service); ok {
-			if e.NodeStatus, err = h.status(node, e.Index); err != nil {
+			e.NodeStatus, err = h.status(node, e.Index)
+			if err != nil {
 				return nil, err
 			}
 		}
