@@ -81,6 +81,14 @@ func (n storeNode) ViewAt(index uint64) (request.View, error) {
 	return registrystate.Of(v), nil
 }
 
+func (n storeNode) RegistryAt(index uint64) (request.View, error) {
+	v, err := n.DB().RegistryAt(index)
+	if err != nil {
+		return nil, err
+	}
+	return registrystate.Of(v), nil
+}
+
 func (n storeNode) WaitChange(ctx context.Context, after uint64, filters ...fsm.Filter) error {
 	return n.FSM().WaitChange(ctx, after, filters...)
 }

@@ -220,6 +220,15 @@ func (l *Local) ViewAt(index uint64) (service.View, error) {
 	return registry.Of(v), nil
 }
 
+// RegistryAt implements service.Node.
+func (l *Local) RegistryAt(index uint64) (service.View, error) {
+	v, err := l.DB.RegistryAt(index)
+	if err != nil {
+		return nil, err
+	}
+	return registry.Of(v), nil
+}
+
 // Subscribe implements service.Node.
 func (l *Local) Subscribe(f fsm.Filter, from uint64) (service.Subscription, error) {
 	s, err := l.FSM.Subscribe(f, from)

@@ -29,7 +29,13 @@ func waits(s *apitest.Server, target string, index uint64) bool {
 // not 0, the snapshot is that of a restore at this index.
 func replaceState(t *testing.T, l *apitest.Local, continueAt uint64) {
 	t.Helper()
-	state, err := l.DB.Snapshot(l.Published())
+	installState(t, l, l, continueAt)
+}
+
+// installState is replaceState with the state of another node.
+func installState(t *testing.T, l, from *apitest.Local, continueAt uint64) {
+	t.Helper()
+	state, err := from.DB.Snapshot(from.Published())
 	require.NoError(t, err)
 	file := new(bytes.Buffer)
 	_, err = state.WriteTo(t.Context(), file, snapshot.Header{ClusterID: "test", Format: l.Format()})

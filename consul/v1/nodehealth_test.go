@@ -1,17 +1,23 @@
 package v1_test
 
 import (
+	"context"
+	"crypto/rand"
 	"fmt"
 	"net/http"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/api/apitest"
+	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/persistence/history"
+	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
@@ -168,6 +174,88 @@ func TestAWatchOfServicesIncludesTheHealthOfNodes(t *testing.T) {
 	s.Node.RaiseWatermark(t)
 	open("from the history")
 	check()
+}
+
+func TestAWatchOfServicesNeedsNoHistoryOfKeys(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s := &apitest.Member{Node: apitest.NewLocalWithHistory(t, history.Limits{MinBytes: 64 << 10})}
+		s.Server = apitest.Start(t, apitest.Config{Frontends: []apitest.Frontend{frontendV1}}, s.Node, nil)
+		s.SetLost(false)
+		from := s.Node.Published()
+		for _, step := range []func(){
+			func() { s.Put("/v1/agent/service/register", `{"Name":"web","ID":"a"}`).Want(200) },
+			func() { s.SetLost(true) },
+			func() { s.SetLost(false) },
+			func() { s.Put("/v1/agent/service/deregister/a", "").Want(200) },
+		} {
+			step()
+			for range 200 {
+				value := ""
+				for range 40 {
+					value += rand.Text()
+				}
+				s.Put("/kv/busy", value).Want(200)
+				time.Sleep(time.Millisecond)
+			}
+			s.Node.RaiseWatermark(t)
+			require.NoError(t, s.Node.History().Purge(t.Context()))
+		}
+		v, err := s.Node.ViewAt(from + 1)
+		if err == nil {
+			_, err = v.Instance("web", "a")
+			v.Close()
+		}
+		require.ErrorIs(t, err, mvcc.ErrCompacted, "the history of the keys is still complete")
+
+		watch := s.Watch(fmt.Sprint("/watch?service=web&prev&from=", from))
+		require.Equal(t, []string{"a=true", "a=false", "a=true", "deleted:a=true"}, healthChanges(t, watch, 4))
+	})
+}
+
+// pausing is a subscription that calls pause before it returns its first events.
+type pausing struct {
+	service.Subscription
+	pause func()
+}
+
+func (p pausing) Next(ctx context.Context) ([]fsm.Event, uint64, error) {
+	events, complete, err := p.Subscription.Next(ctx)
+	if len(events) > 0 {
+		p.pause()
+	}
+	return events, complete, err
+}
+
+func TestAWatchOfServicesReportsThatTheStateWasReplaced(t *testing.T) {
+	t.Parallel()
+	for code, continueAt := range map[string]uint64{"reset": 1000, "not_ready": 0} {
+		t.Run(code, func(t *testing.T) {
+			t.Parallel()
+			leader, follower := startMember(t, service.Config{}), startMember(t, service.Config{})
+			for i := range 9 {
+				leader.SetLost(i%2 == 0)
+			}
+			paused, replaced := make(chan struct{}), make(chan struct{})
+			pause := sync.OnceFunc(func() {
+				close(paused)
+				select {
+				case <-replaced:
+				case <-t.Context().Done():
+				}
+			})
+			node := &apitest.Node{Node: follower.Node}
+			node.SubscribeFunc = func(f fsm.Filter, from uint64) (service.Subscription, error) {
+				sub, err := follower.Node.Subscribe(f, from)
+				return pausing{sub, pause}, err
+			}
+			watch := apitest.Start(t, apitest.Config{}, node, nil).Watch("/watch?service=web")
+			follower.SetLost(true)
+			<-paused
+			installState(t, follower.Node, leader.Node, continueAt)
+			close(replaced)
+			require.Contains(t, watch.Next().Data, `"code":"`+code+`"`)
+		})
+	}
 }
 
 func TestAWatchReportsEachInstanceOfALargeNodeOnce(t *testing.T) {

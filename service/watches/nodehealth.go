@@ -2,6 +2,7 @@ package watches
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -66,6 +67,7 @@ func (h *nodeHealth) Next(ctx context.Context) (events []fsm.Event, complete uin
 	}
 	switch {
 	case err != nil:
+		return nil, 0, err
 	case len(h.switched) > 0:
 		events, err = h.searchPage()
 	case len(h.queue) > 0 && h.queue[0].Node != "":
@@ -73,7 +75,10 @@ func (h *nodeHealth) Next(ctx context.Context) (events []fsm.Event, complete uin
 	default:
 		events, err = h.takeInstances()
 	}
-	return events, h.limit(h.received), err
+	if err != nil { // a read fails if the state was replaced, and the subscription has the reason
+		return nil, 0, cmp.Or(h.Err(), err)
+	}
+	return events, h.limit(h.received), nil
 }
 
 // Progress implements request.Subscription.
@@ -144,7 +149,7 @@ func (h *nodeHealth) status(node string, index uint64) (record.Status, error) {
 	if status, ok := h.known[node]; ok {
 		return status, nil
 	}
-	v, err := h.w.owner.node.ViewAt(index)
+	v, err := h.w.owner.node.RegistryAt(index)
 	if err != nil {
 		return 0, err
 	}
@@ -165,7 +170,7 @@ func (h *nodeHealth) searchPage() (events []fsm.Event, err error) {
 		return nil, err
 	}
 	defer ticket.ReleaseWorker()
-	v, err := h.w.owner.node.ViewAt(h.index)
+	v, err := h.w.owner.node.RegistryAt(h.index)
 	if err != nil {
 		return nil, err
 	}

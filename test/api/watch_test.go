@@ -162,6 +162,7 @@ func (s *scripted) Next(ctx context.Context) ([]fsm.Event, uint64, error) {
 	return next(ctx)
 }
 func (s *scripted) Progress() uint64 { return 0 }
+func (s *scripted) Err() error       { return nil }
 func (s *scripted) Close()           {}
 
 func ends(err error) func(context.Context) ([]fsm.Event, uint64, error) {

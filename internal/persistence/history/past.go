@@ -37,6 +37,10 @@ type State interface {
 // Reader reads the history for one State. It does not keep the files, so each read can fail with a
 // CompactedError.
 type Reader struct {
+	// RegistryOnly promises that the caller reads only the registry, at an index that no time has
+	// selected. Such reads do not need the log of the keys.
+	RegistryOnly bool
+
 	h           *History
 	state       State
 	index, base uint64
@@ -49,7 +53,7 @@ func (h *History) Reader(state State) Reader {
 
 // Check returns a CompactedError if the state is older than all changes of keys in the history.
 func (r Reader) Check() error {
-	if r.index < r.base && r.index < r.h.keys.Beginning(r.base) {
+	if !r.RegistryOnly && r.index < r.base && r.index < r.h.keys.Beginning(r.base) {
 		return r.h.asCompacted(&r.h.keys, usersKeys, changelog.ErrMissing)
 	}
 	return nil
@@ -103,7 +107,7 @@ func (r Reader) Get(key []byte) (record []byte, found bool, err error) {
 // checkRegistry refuses to read the registry's log at an index after which annotations are missing.
 // Thinning keeps only those of keys, so a time may have selected the wrong state of the registry.
 func (r Reader) checkRegistry(l *namedLog) error {
-	if l != &r.h.registry {
+	if l != &r.h.registry || r.RegistryOnly {
 		return nil
 	}
 	oldest := r.h.keys.between(r.index, r.base).LastMissing(changelog.Key(keys.AnnotationKey()))

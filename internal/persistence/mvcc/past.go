@@ -33,7 +33,13 @@ import (
 // A view that uses the history has two limits. It lacks internal records without a history, such as
 // leases, if they have changed since. And each of its reads can fail with a CompactedError, because
 // the history removes the changes of busy keys early, even while the view is open.
-func (db *DB) ViewAt(index uint64) (*View, error) {
+func (db *DB) ViewAt(index uint64) (*View, error) { return db.viewAt(index, false) }
+
+// RegistryAt is ViewAt for reads of the registry, which need only its own history. The index must
+// not come from IndexAt, whose result may be too low for the registry.
+func (db *DB) RegistryAt(index uint64) (*View, error) { return db.viewAt(index, true) }
+
+func (db *DB) viewAt(index uint64, registryOnly bool) (*View, error) {
 	newest, err := db.View()
 	if err != nil {
 		return nil, err
@@ -42,6 +48,7 @@ func (db *DB) ViewAt(index uint64) (*View, error) {
 	if index < db.history.Start() && index < newest.index {
 		return nil, &CompactedError{Oldest: newest.past().Oldest()}
 	}
+	newest.registryOnly = registryOnly
 	return newest.at(index)
 }
 
@@ -55,7 +62,7 @@ func (v *View) at(index uint64) (*View, error) {
 		return nil, err
 	}
 	v.engine.Retain()
-	other := &View{db: v.db, engine: v.engine, index: index, disk: v.engine.Read(base)}
+	other := &View{db: v.db, engine: v.engine, index: index, disk: v.engine.Read(base), registryOnly: v.registryOnly}
 	if err := other.past().Check(); err != nil {
 		other.Close()
 		return nil, err
@@ -87,7 +94,11 @@ func (v *View) pinBase(index uint64) (uint64, error) {
 // isPast reports whether the view is older than its base, and so needs the history.
 func (v *View) isPast() bool { return v.index < v.disk.Index() }
 
-func (v *View) past() history.Reader { return v.db.history.Reader(historyState{v}) }
+func (v *View) past() history.Reader {
+	r := v.db.history.Reader(historyState{v})
+	r.RegistryOnly = v.registryOnly
+	return r
+}
 
 // scanPast scans the base, and substitutes the old records of the keys that have changed since the
 // view's index.

@@ -519,6 +519,37 @@ func TestATimeSelectsNoWrongStateOfTheRegistry(t *testing.T) {
 	})
 }
 
+func TestRegistryAtNeedsOnlyTheLogOfTheRegistry(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		db := openTest(t, Options{InMemory: true, Badger: small, History: smallHistory})
+		churn(t, db, "kv:a", 100)
+		putAnnotated(t, db, "svc:web/1", "first")
+		index := db.Published()
+		churn(t, db, "kv:a", 200)
+		putAnnotated(t, db, "svc:web/1", "second")
+		applyLimits(t, db)
+		read := func() (value []byte, getErr, scanErr error) {
+			v, err := db.RegistryAt(index)
+			require.NoError(t, err)
+			defer v.Close()
+			value, _, getErr = v.Get([]byte("svc:web/1"))
+			return value, getErr, v.Scan([]byte("svc:"), nil, func(_, scanned []byte) error {
+				require.Equal(t, "first", string(scanned))
+				return nil
+			})
+		}
+		value, getErr, scanErr := read()
+		require.NoError(t, getErr)
+		require.NoError(t, scanErr)
+		require.Equal(t, "first", string(value))
+
+		churn(t, db, "svc:web/1", 200)
+		_, getErr, scanErr = read()
+		require.ErrorIs(t, getErr, ErrCompacted)
+		require.ErrorIs(t, scanErr, ErrCompacted)
+	})
+}
+
 func TestALogReadsOnlyASampleOfTheNoise(t *testing.T) {
 	t.Parallel()
 	w := newWriter(t, history.Limits{})

@@ -19,6 +19,8 @@ type View struct {
 	// disk reads the index that is pinned, the base. It is above index in a view below the
 	// watermark.
 	disk store.Reader
+	// registryOnly is set in a view of RegistryAt.
+	registryOnly bool
 }
 
 // View opens the published state.
