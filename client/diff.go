@@ -12,8 +12,8 @@ import (
 	"github.com/neogan74/konsul/client/wire"
 )
 
-// Difference is a key that differs between two states: in its existence, its value, its flags or
-// its TTL. The renewal of a TTL is no difference.
+// Difference is a key that differs between two states: in its existence, its value, its flags, in
+// whether it expires, or by an earlier deadline. A renewed or longer TTL is no difference.
 type Difference struct {
 	Key string
 	// Kind is "created", "updated" or "deleted".

@@ -382,6 +382,7 @@ paths:
       operationId: diffKeys
       tags: [keys]
       summary: List the keys that differ between two states, in byte order
+      description: An earlier deadline is a difference, as for an undo or a rollback. A renewed or longer TTL is none.
       x-permission: "keys: read for each name"
       parameters:
         - $ref: "#/components/parameters/Prefix"
@@ -2314,7 +2315,7 @@ components:
           additionalProperties: {$ref: "#/components/schemas/Flags"}
         ttls:
           type: object
-          description: The TTLs of the items that expire.
+          description: The TTLs of the items that expire. A key that differs only in the length of its TTL is not written.
           additionalProperties: {$ref: "#/components/schemas/Duration"}
     ApplyResult:
       type: object

@@ -124,7 +124,9 @@ type undoEffect struct {
 func undoEffectOf(before, after, now *record.KV, undone bool) undoEffect {
 	versions := kv.Versions{Before: before, After: after, Now: now}
 	switch {
-	case kv.SameContent(before, now):
+	case kv.Satisfies(now, before) && now.GetDeadline() > before.GetDeadline():
+		return undoEffect{Text: "It is as before this change, but expires later. An undo keeps it as it is."}
+	case kv.Satisfies(now, before):
 		return undoEffect{Text: "It is as before this change."}
 	case versions.NeedsMerge() && versions.CheckMergeable() == nil:
 		return mergeEffectOf(versions, undone)

@@ -18,7 +18,7 @@ func mergeEffectOf(v kv.Versions, undone bool) undoEffect {
 	changed := "It has changed since" + changedBy(v.Now)
 	merged, reason := v.Merge()
 	switch {
-	case undone, reason == nil && kv.SameContent(merged, v.Now):
+	case undone, reason == nil && kv.Satisfies(v.Now, merged):
 		return undoEffect{Text: "The edits of this change are already reverted."}
 	case reason != nil:
 		return undoEffect{

@@ -124,7 +124,7 @@ func TestDiffOfTwoPrefixesNeedsToReadBoth(t *testing.T) {
 	exitsWithInput(t, "", "kv diff app/dev app/test", 0, "may not read counts as missing")
 }
 
-func TestADiffShowsAChangedTTL(t *testing.T) {
+func TestShowOffersAnUndoOnlyForAShorterTTL(t *testing.T) {
 	t.Parallel()
 	node := servertest.New(t)
 	run := func(args ...string) string {
@@ -138,6 +138,14 @@ func TestADiffShowsAChangedTTL(t *testing.T) {
 		return fmt.Sprint(entry.ModifyIndex)
 	}
 	good, bad := put("48h"), put("2h")
-	require.Regexp(t, `expires in: 4[78]h\S+ -> [12]h`, run("kv", "show", bad))
+	for _, shown := range []string{run("kv", "show", bad), run("kv", "show", bad, "k")} {
+		require.Regexp(t, `(?s)expires in: 4[78]h\S+ -> [12]h.*konsul kv undo `+bad, shown)
+	}
 	require.Contains(t, run("kv", "rollback", "--key=k", "--yes", "--to="+good), "1 reverted")
+
+	longer := put("96h")
+	for _, shown := range []string{run("kv", "show", longer), run("kv", "show", longer, "k")} {
+		require.Contains(t, shown, "or expire later, so there is nothing to revert")
+	}
+	require.Contains(t, run("kv", "undo", longer, "--yes"), "keeps a renewed or longer TTL")
 }

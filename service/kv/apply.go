@@ -30,7 +30,7 @@ type ApplyOptions struct {
 	Items map[string][]byte
 	// Flags, if not nil, has the flags of the items; an item that it lacks gets 0.
 	Flags map[string]uint64
-	// TTLs has the items that expire. An otherwise equal key with a longer TTL keeps it.
+	// TTLs has the items that expire. A key that differs only in the length of its TTL is equal.
 	TTLs map[string]time.Duration
 	// From is the state that is compared; zero = the newest. Later writes are kept.
 	From wire.Point
@@ -70,8 +70,6 @@ func (k *KV) Apply(
 			ApplyOptions: o,
 			plan:         plan,
 			visit:        visit,
-			clusterTime:  k.node.ClusterTime(),
-			wallTime:     record.WallMicros(time.Now()),
 			states:       comparison{storedKeys{from, o.Prefix}, itemSet(o.Items)},
 		}
 		if err := a.run(); err != nil {
@@ -144,8 +142,6 @@ type applier struct {
 	plan   *planner
 	states comparison
 	extra  leftKeys
-	// clusterTime and wallTime are those of the start, as in record.KV.
-	clusterTime, wallTime int64
 
 	visit                 func(Difference) error
 	visited, visitedBytes int
@@ -167,7 +163,7 @@ func (a *applier) manages(key []byte) bool {
 	return isItem || a.Prune
 }
 
-// readItem is comparison.read for items, and adds their flags and deadlines.
+// readItem is comparison.read for items, and adds their flags and whether they expire.
 func (a *applier) readItem(states comparison, key []byte) (Difference, error) {
 	d, err := states.read(key)
 	if err != nil || d.After == nil {
@@ -177,15 +173,9 @@ func (a *applier) readItem(states comparison, key []byte) (Difference, error) {
 	if a.Flags != nil {
 		d.After.Flags = a.Flags[string(key)]
 	}
-	ttl, expires := a.TTLs[string(key)]
-	if !expires {
-		return d, nil
-	}
-	d.After.Deadline, d.After.Time = a.clusterTime+int64(ttl), a.wallTime
-	// A backup and a pulled directory have the time that a key had left. The key may have been
-	// renewed since, and must not expire before its next renewal.
-	if d.Before.GetDeadline() > d.After.Deadline && sameValue(d.Before, d.After) {
-		d.After = d.Before
+	if _, expires := a.TTLs[string(key)]; expires {
+		// Every deadline satisfies this one. Otherwise each repetition would write the key again.
+		d.After.Deadline = 1
 	}
 	return d, nil
 }
@@ -224,11 +214,11 @@ func (a *applier) findLateChanges() error {
 			return nil
 		}
 		then, err := a.readItem(a.states, key)
-		if err != nil || !SameContent(then.Before, then.After) {
+		if err != nil || !Satisfies(then.Before, then.After) {
 			return err
 		}
 		now, err := a.readItem(comparison{newest, a.states.after}, key)
-		if err != nil || SameContent(now.Before, now.After) {
+		if err != nil || Satisfies(now.Before, now.After) {
 			return err
 		}
 		if then.Before != nil {

@@ -181,31 +181,21 @@ func (d Difference) size() int {
 	return len(d.Key) + len(d.Before.GetValue()) + len(d.After.GetValue())
 }
 
-// SameContent reports whether two records, which may be nil, have the same value, flags and TTL. It
-// ignores locks.
-func SameContent(a, b *record.KV) bool {
-	if a == nil || b == nil {
-		return a == b
+// deadlineTolerance allows for a write that keeps or restores a deadline. It states a TTL, which a
+// node has computed from its estimate of cluster time.
+const deadlineTolerance = int64(3 * time.Second)
+
+// Satisfies reports whether stored has the value and the flags of wanted, and either neither
+// expires, or stored does not expire earlier. Both may be nil. It ignores locks.
+//
+// A record has only a deadline, so a longer TTL looks like a renewal. Renewals must be no
+// difference, or a rollback would give the key of a running program its old deadline.
+func Satisfies(stored, wanted *record.KV) bool {
+	if stored == nil || wanted == nil {
+		return stored == wanted
 	}
-	return sameValue(a, b) && sameTTL(a, b)
-}
-
-func sameValue(a, b *record.KV) bool { return a.Flags == b.Flags && bytes.Equal(a.Value, b.Value) }
-
-// ttlTolerance allows for the clocks of two nodes, and for the time that a write takes.
-const ttlTolerance = 3 * time.Second
-
-// sameTTL reports whether neither record expires, or the later one may be a renewal of the other.
-// A record has only a deadline. A renewal moves it forward, by at most the time between the two
-// writes, because cluster time is never faster than real time. Renewals must be no difference, or a
-// rollback would give the key of a running program its old deadline.
-func sameTTL(a, b *record.KV) bool {
-	if a.Deadline == 0 || b.Deadline == 0 {
-		return a.Deadline == b.Deadline
-	}
-	moved := time.Duration(b.Deadline - a.Deadline)
-	elapsed := time.Duration(b.Time-a.Time) * time.Microsecond
-	return min(elapsed, 0)-ttlTolerance <= moved && moved <= max(elapsed, 0)+ttlTolerance
+	return bytes.Equal(stored.Value, wanted.Value) && stored.Flags == wanted.Flags &&
+		(stored.Deadline == 0) == (wanted.Deadline == 0) && stored.Deadline >= wanted.Deadline-deadlineTolerance
 }
 
 // openPair opens two unfiltered states, of which the caller must check the order. The earlier one

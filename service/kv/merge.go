@@ -42,7 +42,7 @@ type Versions struct{ Before, After, Now *record.KV }
 
 // NeedsMerge reports whether a later write prevents a plain undo of the change.
 func (v Versions) NeedsMerge() bool {
-	return !SameContent(v.Before, v.After) && !SameContent(v.Before, v.Now) && !SameContent(v.After, v.Now)
+	return !Satisfies(v.After, v.Before) && !Satisfies(v.Now, v.Before) && !Satisfies(v.Now, v.After)
 }
 
 // CheckMergeable returns the reason why no lines of the key can be merged, if there is one.
@@ -128,7 +128,7 @@ func (m *merger) mergeKey(key []byte, v Versions) error {
 	if reason != nil {
 		return m.refuse(key, v, reason)
 	}
-	if SameContent(merged, v.Now) {
+	if Satisfies(v.Now, merged) {
 		return m.addDone(key, v)
 	}
 	problem, err := m.checkSyntax(key, merged.Value)

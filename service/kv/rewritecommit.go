@@ -165,7 +165,7 @@ func (c *committer) withoutChanged(chunk []plannedWrite, earlier *earlierAttempt
 			// value could make the loop in write go on forever.
 			op.Cas = new(current.GetModifyIndex())
 			rest = append(rest, w)
-		case !SameContent(current, w.wanted):
+		case !Satisfies(current, w.wanted):
 			err = c.report.addConflict(c.ctx, v, since, "")
 		default: // already done
 			c.report.unchanged++
@@ -181,5 +181,5 @@ func (c *committer) withoutChanged(chunk []plannedWrite, earlier *earlierAttempt
 // ChangedBack reports whether the later writes of a key cancel each other, as a change and its undo
 // do. A lock or a renewed TTL shows that a client relies on its write, so they never cancel.
 func ChangedBack(d Difference) bool {
-	return SameContent(d.Before, d.After) && d.After.GetSession() == "" && d.After.GetDeadline() == 0
+	return Satisfies(d.After, d.Before) && d.After.GetSession() == "" && d.After.GetDeadline() == 0
 }

@@ -54,7 +54,7 @@ func newPlanner(j *rewriteJob, o commitOptions) *planner {
 // needsWrite reports whether a key differs and no session holds it. It counts the other keys.
 func (p *planner) needsWrite(d Difference) bool {
 	switch {
-	case SameContent(d.Before, d.After):
+	case Satisfies(d.Before, d.After):
 		p.report.unchanged++
 	case d.Before.GetSession() != "":
 		p.report.skipped.add(d.Key)
@@ -130,7 +130,9 @@ func (p *planner) replacedWrite(d Difference) (Version, error) {
 	if err != nil {
 		return Version{}, err
 	}
-	if !SameContent(stored, d.Before) { // a conflict, or the write of an earlier attempt
+	// Another content is a conflict, or the write of an earlier attempt. So is any later write
+	// with a TTL; see ChangedBack.
+	if !Satisfies(stored, d.Before) || stored.GetDeadline() != 0 {
 		state, stored = p.commit.from, d.Before
 	}
 	if stored != nil {

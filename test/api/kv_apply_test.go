@@ -130,8 +130,8 @@ func TestApplySetsFlagsAndTTLs(t *testing.T) {
 	for _, step := range []struct{ fields, result, stored string }{
 		{`,"flags":{"p/k":7},"ttls":{"p/k":"1h"}`, `"created":1`, `"flags":7.*"ttl"|"ttl".*"flags":7`},
 		{`,"ttls":{"p/k":"1h"}`, `"unchanged":1`, `"ttl":"1h`},
-		{`,"ttls":{"p/k":"9h"}`, `"updated":1`, `"ttl":"9h`},
-		{`,"ttls":{"p/k":"1m"}`, `"unchanged":1`, `"ttl":"9h`},
+		{`,"ttls":{"p/k":"9h"}`, `"unchanged":1`, `"ttl":"1h`},
+		{`,"ttls":{"p/k":"1m"}`, `"unchanged":1`, `"ttl":"1h`},
 		{`,"flags":{}`, `"updated":1`, `"p/k": ?"v"`},
 	} {
 		applied := s.Post("/apply?prefix=p/", `{"items":{"p/k":"v"}`+step.fields+"}").Want(200)

@@ -106,27 +106,42 @@ func rollBackLocksAndDeadlines(t *testing.T, belowWatermark bool) {
 	require.NotContains(t, s.Get("/kv/p/released").Object(), "session")
 }
 
-func TestAChangedTTLIsADifferenceButARenewalIsNone(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		for ttl, left := range map[string]string{"1m": "50m0s", "9h": "50m0s", "1h": "1h0m0s"} {
-			differs := ttl != "1h"
-			for _, route := range []string{"/rollback?prefix=p/&to=%[1]d&from=%[2]d", "/undo?index=%[2]d"} {
-				s, l := apitest.StartLocal(t)
-				to := s.Put("/kv/p/k?ttl=1h", "v").Index()
-				time.Sleep(10 * time.Minute)
-				l.Advance(10 * time.Minute)
-				change := s.Put("/kv/p/k?ttl="+ttl, "v").Index()
-				require.Equal(t, differs, len(differences(s.Get(fmt.Sprint("/diff?from=", to)))) == 1, ttl)
-				for range 2 { // a repetition writes nothing
-					result := s.Post(fmt.Sprintf(route, to, change), "").Want(200)
-					require.Equal(t, differs, result.Uint("reverted") == 1, ttl)
-					require.Zero(t, result.Uint("conflicts"), ttl)
-					require.Contains(t, string(s.Get("/export").Body), `"ttl":"`+left, ttl)
-					require.LessOrEqual(t, s.Get("/kv/p/k").Uint("modify_index"), change+1, ttl)
+func TestOnlyAnEarlierDeadlineIsADifference(t *testing.T) {
+	// Between the two writes, cluster time advances by 10 minutes.
+	for name, wall := range map[string]time.Duration{
+		"steady clock":   10 * time.Minute,
+		"clock set back": 10*time.Minute - 10*time.Second,
+		"outage":         2 * time.Hour,
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				for _, route := range []string{"/rollback?prefix=p/&to=%[1]d&from=%[2]d", "/undo?index=%[2]d"} {
+					revertTTLs(t, route, wall)
 				}
-			}
+			})
+		})
+	}
+}
+
+func revertTTLs(t *testing.T, route string, wall time.Duration) {
+	t.Helper()
+	for ttl, left := range map[string]string{"1m": "50m0s", "1h": "1h0m0s", "2h": "2h0m0s"} {
+		differs := ttl == "1m"
+		s, l := apitest.StartLocal(t)
+		to := s.Put("/kv/p/k?ttl=1h", "v").Index()
+		time.Sleep(wall)
+		l.Advance(10 * time.Minute)
+		change := s.Put("/kv/p/k?ttl="+ttl, "v").Index()
+		require.Equal(t, differs, len(differences(s.Get(fmt.Sprint("/diff?from=", to)))) == 1, ttl)
+		for range 2 { // a repetition writes nothing
+			result := s.Post(fmt.Sprintf(route, to, change), "").Want(200)
+			require.Equal(t, differs, result.Uint("reverted") == 1, ttl)
+			require.Equal(t, differs, strings.Contains(string(result.Body), fmt.Sprintf(`"index":%d,`, change)), ttl)
+			require.Zero(t, result.Uint("conflicts"), ttl)
+			require.Contains(t, string(s.Get("/export").Body), `"ttl":"`+left, ttl)
+			require.LessOrEqual(t, s.Get("/kv/p/k").Uint("modify_index"), change+1, ttl)
 		}
-	})
+	}
 }
 
 func TestAnUndoIsNotDoneWhileTheKeyHasTheWrongTTL(t *testing.T) {

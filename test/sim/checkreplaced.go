@@ -26,13 +26,13 @@ func (c *checker) checkNamedKeys(p *plan, fields keyFields, end uint64) {
 }
 
 // checkReplaced checks that a named key has its last change in a state that the node can have read,
-// up to the index end. Where the key has got another content, the compared state counts instead.
+// up to the index end. Where the key has another content or a TTL, the compared state counts.
 func (c *checker) checkReplaced(p *plan, got loggedChange, end uint64) {
 	c.checkNotDropped(p.call, max(p.response.From, got.Index), got.Key, got.Index)
 	var possible []loggedChange
 	for _, v := range c.between(p.begin, end) {
 		state := v.index
-		if !sameContent(v.keys[got.Key], p.old[got.Key]) {
+		if now := v.keys[got.Key]; contentOf(now) != contentOf(p.old[got.Key]) || now.Deadline != 0 {
 			state = p.response.From
 		}
 		want := c.lastChange(state, got.Key)

@@ -25,18 +25,10 @@ func contentOf(kv fsmtest.KV) content {
 	return content{exists: kv.Modify != 0, expires: kv.Deadline != 0, value: kv.Value, flags: kv.Flags}
 }
 
-// changesTTL reports whether both versions expire, and their deadlines are further apart than a
-// renewal explains.
-func changesTTL(a, b fsmtest.KV) bool {
-	if a.Time > b.Time {
-		a, b = b, a
-	}
-	const tolerance = int64(3 * time.Second)
-	renewed := a.Deadline + (b.Time-a.Time)*int64(time.Microsecond)
-	return a.Deadline != 0 && b.Deadline != 0 && (b.Deadline < a.Deadline-tolerance || b.Deadline > renewed+tolerance)
+// expiresEarlier reports whether both versions expire, and stored does so clearly before wanted.
+func expiresEarlier(stored, wanted fsmtest.KV) bool {
+	return stored.Deadline != 0 && time.Duration(wanted.Deadline-stored.Deadline) > 3*time.Second
 }
-
-func sameContent(a, b fsmtest.KV) bool { return contentOf(a) == contentOf(b) && !changesTTL(a, b) }
 
 // decision is what a rewrite does with a key. If a field of the response counts the key, the
 // decision has its name.
@@ -100,39 +92,19 @@ func (p *plan) wanted(key string, stored fsmtest.KV) content {
 	return item
 }
 
-// hasWantedTTL returns the possible results of comparing the deadline of a version with the wanted
-// one. For an apply, that depends on the node's clocks.
-func (p *plan) hasWantedTTL(key string, stored fsmtest.KV) []bool {
-	if p.ttls[key] != 0 && stored.Deadline != 0 {
-		return []bool{true, false}
-	}
-	return []bool{!changesTTL(stored, p.at(p.to).keys[key])}
-}
-
-// decide returns the possible decisions of a node that finds now as the newest state of a key.
-func (p *plan) decide(key string, now fsmtest.KV) (possible []decision) {
-	for _, hadTTL := range p.hasWantedTTL(key, p.old[key]) {
-		for _, hasTTL := range p.hasWantedTTL(key, now) {
-			if now != p.old[key] || hasTTL == hadTTL {
-				possible = append(possible, p.decideWith(key, now, hadTTL, hasTTL))
-			}
-		}
-	}
-	return possible
-}
-
-// decideWith is decide for one result of hasWantedTTL at from, and one for now.
-func (p *plan) decideWith(key string, now fsmtest.KV, hadTTL, hasTTL bool) decision {
+// decide returns the decision of a node that finds now as the newest state of a key.
+func (p *plan) decide(key string, now fsmtest.KV) decision {
+	target := p.at(p.to).keys[key] // missing for an apply, which accepts any deadline
 	old := p.old[key]
 	wanted := p.wanted(key, old)
 	isApply := p.items != nil
 	isExtra := isApply && !p.prune && !wanted.exists
-	wasAsWanted := contentOf(old) == wanted && hadTTL
+	wasAsWanted := contentOf(old) == wanted && !expiresEarlier(old, target)
 	changedBack := contentOf(now) == contentOf(old) && now.Session == "" && now.Deadline == 0
 	switch {
 	case isExtra && !wasAsWanted:
 		return keyExtra
-	case wasAsWanted && isApply && !isExtra && (contentOf(now) != p.wanted(key, now) || !hasTTL):
+	case wasAsWanted && isApply && !isExtra && contentOf(now) != p.wanted(key, now):
 		return keyConflict
 	case wasAsWanted && !wanted.exists:
 		return keyIgnored
@@ -144,7 +116,7 @@ func (p *plan) decideWith(key string, now fsmtest.KV, hadTTL, hasTTL bool) decis
 		return keySkipped
 	case now.Modify == old.Modify || changedBack:
 		return keyWritable
-	case contentOf(now) == wanted && hasTTL:
+	case contentOf(now) == wanted && !expiresEarlier(now, target):
 		return keyDone
 	}
 	return keyConflict
@@ -167,10 +139,10 @@ func (p *plan) decisions(end uint64) map[string][]decision {
 	}
 	for key := range all {
 		old := p.old[key]
-		needsWrite := slices.Contains(p.decide(key, old), keyWritable)
+		needsWrite := p.decide(key, old) == keyWritable
 		var possible []decision
 		for _, v := range states {
-			possible = append(possible, p.decide(key, v.keys[key])...)
+			possible = append(possible, p.decide(key, v.keys[key]))
 			if needsWrite && v.keys[key].Modify != states[0].keys[key].Modify {
 				possible = append(possible, keyConflict) // the node accepts only one change back
 			}
@@ -311,8 +283,8 @@ func (p *plan) permits(index uint64, txn *command.Txn) error {
 		if p.items != nil && op.Ttl != int64(p.ttls[key]) {
 			return fmt.Errorf("it gives %s a wrong TTL", key)
 		}
-		if d := p.decide(key, p.at(index - 1).keys[key]); !slices.Contains(d, keyWritable) {
-			return fmt.Errorf("it overwrites %s %s", key, d)
+		if d := p.decide(key, p.at(index - 1).keys[key]); d != keyWritable {
+			return fmt.Errorf("it overwrites %s (%s)", key, d)
 		}
 	}
 	others := p.decisions(index - 1)

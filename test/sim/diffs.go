@@ -63,7 +63,7 @@ func (t *truth) differences(d *diff) (all []difference) {
 	}
 	for _, key := range slices.Sorted(maps.Keys(last)) {
 		before, after := t.at(d.from).keys[key], t.at(d.to).keys[key]
-		if sameContent(before, after) {
+		if contentOf(before) == contentOf(after) && !expiresEarlier(after, before) {
 			continue
 		}
 		one := difference{logged(last[key].entry, last[key].deleted), entryOf(key, before), entryOf(key, after)}

@@ -57,8 +57,8 @@ type changePrinter struct {
 	printed int // keys
 	// lost is set if the history lacks some keys of the change.
 	lost bool
-	// differs is set if a printed key is not the same as before.
-	differs bool
+	// differs is set if an undo would revert a printed key, and expires if one has a TTL.
+	differs, expires bool
 }
 
 // run prints the differences of some keys, or of all if there are none.
@@ -148,7 +148,10 @@ func (p *changePrinter) printAll() error {
 		options = append(options, client.Stale())
 	}
 	o := client.DiffOptions{From: client.Point{Index: p.index - 1}, To: p.read.at, Values: true}
-	printPage := func(page client.DiffPage) error { return p.print(page.Differences...) }
+	printPage := func(page client.DiffPage) error {
+		p.differs = p.differs || len(page.Differences) > 0
+		return p.print(page.Differences...)
+	}
 	err := p.client.Changes().Diff(p.cmd.Context(), o, printPage, options...)
 	p.lost = errors.Is(err, client.ErrCompacted)
 	if p.printed > 0 || (err != nil && !p.lost) {
@@ -175,6 +178,7 @@ func (p *changePrinter) printEntries(entries []client.LogEntry) error {
 		if err != nil {
 			return err
 		}
+		p.differs = p.differs || isRevertible(p.cmd.Context(), p.client, e.Index, d)
 	}
 	return nil
 }
@@ -224,7 +228,7 @@ func (p *changePrinter) print(differences ...client.Difference) (err error) {
 			return err
 		}
 		p.printed++
-		p.differs = p.differs || !sameContent(d.Before, d.After)
+		p.expires = p.expires || (d.After != nil && d.After.ExpiresIn != 0)
 	}
 	return nil
 }
@@ -236,6 +240,8 @@ func (p *changePrinter) printNotes(keys []string) {
 		fmt.Fprint(w, "\nthe history has lost the other keys of this change")
 	}
 	switch {
+	case !p.differs && p.expires:
+		fmt.Fprintln(w, "\nthe keys above are the same as before or expire later, so there is nothing to revert")
 	case !p.differs:
 		fmt.Fprintln(w, "\nthe keys above are the same as before, so there is nothing to revert")
 	case p.head.Independent:
@@ -259,6 +265,24 @@ func readDifference(ctx context.Context, c *client.Client, e client.LogEntry) (d
 		d.After, err = entryAt(ctx, c, e.Key, e.Index)
 	}
 	return d, err
+}
+
+// isRevertible reports whether the change at an index has altered a key in a way that an undo
+// reverts. Only the server can compare two deadlines. If it fails to, they count as different.
+func isRevertible(ctx context.Context, c *client.Client, index uint64, d client.Difference) bool {
+	if !sameContent(d.Before, d.After) {
+		return true
+	}
+	if d.After.ExpiresIn == 0 {
+		return false
+	}
+	listed := true
+	o := client.DiffOptions{Prefix: d.Key, From: client.Point{Index: index - 1}, To: client.Point{Index: index}}
+	_ = c.Changes().Diff(ctx, o, func(page client.DiffPage) error {
+		listed = len(page.Differences) > 0 && page.Differences[0].Key == d.Key
+		return io.EOF // the key is the first of its prefix, so one page is enough
+	}, client.Stale())
+	return listed
 }
 
 // entryAt reads a key at an index. That needs no leader, because the past does not change.

@@ -216,7 +216,7 @@ func summarizeUndo(o client.UndoOptions, r client.RollbackResult) string {
 		return fmt.Sprintf("nothing to undo: the edits of change %d are already reverted", o.Index)
 	case !changesKeys(r):
 		return fmt.Sprintf("nothing to undo: the keys have the values from before change %d; "+
-			"an undo ignores locks and the renewal of a TTL", o.Index)
+			"an undo ignores locks, and keeps a renewed or longer TTL", o.Index)
 	case o.DryRun:
 		change := "change " + number(o.Index)
 		own := slices.IndexFunc(r.Keys, func(d client.Difference) bool { return d.Index == o.Index })

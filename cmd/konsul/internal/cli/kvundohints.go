@@ -89,7 +89,7 @@ func countLaterChanges(ctx context.Context, c *client.Client, key string, index 
 		if err != nil {
 			return count, false
 		}
-		if !sameContent(d.Before, d.After) {
+		if isRevertible(ctx, c, e.Index, d) {
 			count++
 		}
 	}
