@@ -18,20 +18,23 @@ import (
 
 // BenchmarkCPUOfAPlainPut compares the CPU time of three nodes for single HTTP puts with that of
 // the released commit. The speed of a machine drifts by more than the bound, so the two clusters
-// take short turns, and the median ratio of neighbouring turns counts. Each round has new clusters.
+// take short turns, and the median ratio of neighbouring turns counts. Equal clusters differ too,
+// so each round has new ones, which start in the other order.
 func BenchmarkCPUOfAPlainPut(b *testing.B) {
-	const rounds, turns, callers = 5, 20, 64
+	const rounds, turns, callers = 16, 6, 64
 	programs := []string{buildReleased(b), harness.Binary(b, harness.Plain)}
 	var ratios []float64
-	for range rounds {
+	alternate := func(n int) []int { return []int{n % 2, 1 - n%2} }
+	for round := range rounds {
 		var clusters [2]*harness.Cluster
-		for i, program := range programs {
-			clusters[i] = harness.New(b, options())
-			startWith(clusters[i], program)
+		for _, i := range alternate(round) {
+			clusters[i] = harness.New(b, harness.Options{Nodes: 3})
+			startWith(clusters[i], programs[i])
+			cpuOfPuts(b, clusters[i], callers) // opens the connections
 		}
 		for turn := range turns {
 			var took [2]time.Duration
-			for _, i := range []int{turn % 2, 1 - turn%2} {
+			for _, i := range alternate(turn) {
 				took[i] = cpuOfPuts(b, clusters[i], callers)
 			}
 			ratios = append(ratios, float64(took[1])/float64(took[0]))
