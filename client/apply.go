@@ -21,7 +21,7 @@ type ApplyOptions struct {
 	// Flags, if not nil, has the flags of the items; an item that it lacks gets 0. With nil, the
 	// keys keep their flags.
 	Flags map[string]uint64
-	// TTLs has the items that expire. A key that differs only in the length of its TTL is equal.
+	// TTLs has the items that expire. An otherwise equal key keeps a TTL that is at least as long.
 	TTLs map[string]time.Duration
 	// From is the state with which the items are compared; zero = the newest. Later writes are
 	// kept. With the From of a dry run, Apply makes only the changes of that dry run.

@@ -2315,7 +2315,7 @@ components:
           additionalProperties: {$ref: "#/components/schemas/Flags"}
         ttls:
           type: object
-          description: The TTLs of the items that expire. A key that differs only in the length of its TTL is not written.
+          description: The TTLs of the items that expire. An otherwise equal key keeps a TTL that is at least as long.
           additionalProperties: {$ref: "#/components/schemas/Duration"}
     ApplyResult:
       type: object

@@ -30,7 +30,7 @@ type ApplyOptions struct {
 	Items map[string][]byte
 	// Flags, if not nil, has the flags of the items; an item that it lacks gets 0.
 	Flags map[string]uint64
-	// TTLs has the items that expire. A key that differs only in the length of its TTL is equal.
+	// TTLs has the items that expire. An otherwise equal key keeps a TTL that is at least as long.
 	TTLs map[string]time.Duration
 	// From is the state that is compared; zero = the newest. Later writes are kept.
 	From wire.Point
@@ -70,6 +70,7 @@ func (k *KV) Apply(
 			ApplyOptions: o,
 			plan:         plan,
 			visit:        visit,
+			now:          k.node.ClusterTime(),
 			states:       comparison{storedKeys{from, o.Prefix}, itemSet(o.Items)},
 		}
 		if err := a.run(); err != nil {
@@ -142,6 +143,7 @@ type applier struct {
 	plan   *planner
 	states comparison
 	extra  leftKeys
+	now    int64 // cluster time
 
 	visit                 func(Difference) error
 	visited, visitedBytes int
@@ -163,9 +165,9 @@ func (a *applier) manages(key []byte) bool {
 	return isItem || a.Prune
 }
 
-// readItem is comparison.read for items, and adds their flags and whether they expire.
-func (a *applier) readItem(states comparison, key []byte) (Difference, error) {
-	d, err := states.read(key)
+// readItem compares a key of a view with its item, and adds the item's flags and deadline.
+func (a *applier) readItem(v request.View, key []byte) (Difference, error) {
+	d, err := comparison{storedKeys{v, a.Prefix}, a.states.after}.read(key)
 	if err != nil || d.After == nil {
 		return d, err
 	}
@@ -173,11 +175,18 @@ func (a *applier) readItem(states comparison, key []byte) (Difference, error) {
 	if a.Flags != nil {
 		d.After.Flags = a.Flags[string(key)]
 	}
-	if _, expires := a.TTLs[string(key)]; expires {
-		// Every deadline satisfies this one. Otherwise each repetition would write the key again.
-		d.After.Deadline = 1
+	ttl, expires := a.TTLs[string(key)]
+	if !expires {
+		return d, nil
 	}
-	return d, nil
+	// The TTL counts from the key's last write, or each repetition would write the key again. If
+	// the history lacks that write, the TTL counts from now, so that the key does not expire early.
+	var written *record.Annotation
+	if d.Before.GetDeadline() != 0 {
+		written, err = v.Annotation(d.Before.ModifyIndex)
+	}
+	d.After.Deadline = cmp.Or(written.GetClusterTime(), a.now) + int64(ttl)
+	return d, err
 }
 
 func (a *applier) applyKey(key []byte, _ bool) error {
@@ -185,9 +194,12 @@ func (a *applier) applyKey(key []byte, _ bool) error {
 		a.extra.add(key)
 		return nil
 	}
-	d, err := a.readItem(a.states, key)
+	d, err := a.readItem(a.plan.commit.from, key)
 	if err != nil || !a.plan.needsWrite(d) {
 		return err
+	}
+	if d.After.GetDeadline() != 0 {
+		d.After.Deadline = 1 // an earlier attempt has written the item, whatever deadline it got
 	}
 	if a.DryRun && a.visited < maxPlanKeys && a.visitedBytes < maxPage {
 		a.visited++
@@ -213,11 +225,11 @@ func (a *applier) findLateChanges() error {
 		if untouched || !a.manages(key) {
 			return nil
 		}
-		then, err := a.readItem(a.states, key)
+		then, err := a.readItem(a.plan.commit.from, key)
 		if err != nil || !Satisfies(then.Before, then.After) {
 			return err
 		}
-		now, err := a.readItem(comparison{newest, a.states.after}, key)
+		now, err := a.readItem(v, key)
 		if err != nil || Satisfies(now.Before, now.After) {
 			return err
 		}

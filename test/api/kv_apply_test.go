@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -130,14 +131,36 @@ func TestApplySetsFlagsAndTTLs(t *testing.T) {
 	for _, step := range []struct{ fields, result, stored string }{
 		{`,"flags":{"p/k":7},"ttls":{"p/k":"1h"}`, `"created":1`, `"flags":7.*"ttl"|"ttl".*"flags":7`},
 		{`,"ttls":{"p/k":"1h"}`, `"unchanged":1`, `"ttl":"1h`},
-		{`,"ttls":{"p/k":"9h"}`, `"unchanged":1`, `"ttl":"1h`},
-		{`,"ttls":{"p/k":"1m"}`, `"unchanged":1`, `"ttl":"1h`},
+		{`,"ttls":{"p/k":"9h"}`, `"updated":1`, `"ttl":"9h`},
+		{`,"ttls":{"p/k":"1m"}`, `"unchanged":1`, `"ttl":"9h`},
 		{`,"flags":{}`, `"updated":1`, `"p/k": ?"v"`},
 	} {
 		applied := s.Post("/apply?prefix=p/", `{"items":{"p/k":"v"}`+step.fields+"}").Want(200)
 		require.Contains(t, string(applied.Body), step.result)
 		require.Regexp(t, step.stored, string(s.Get("/export").Body))
 	}
+}
+
+func TestApplyComparesATTLWithThatOfTheLastWrite(t *testing.T) {
+	t.Parallel()
+	s, l := apitest.StartLocal(t)
+	apply := func(ttl string) string {
+		return string(s.Post("/apply?prefix=p/", `{"items":{"p/k":"v"},"ttls":{"p/k":"`+ttl+`"}}`).Want(200).Body)
+	}
+	l.Advance(time.Hour)
+	from := s.Put("/kv/other", "").Index()
+	require.Contains(t, apply("1h"), `"created":1`)
+	l.Advance(30 * time.Minute)
+	retry := s.Post(fmt.Sprint("/apply?prefix=p/&from=", from), `{"items":{"p/k":"v"},"ttls":{"p/k":"1h"}}`)
+	require.Contains(t, string(retry.Want(200).Body), `"unchanged":1`, "a retry")
+	require.Contains(t, apply("1h"), `"unchanged":1`, "a repetition")
+	require.Contains(t, apply("61m"), `"updated":1`)
+
+	// A restore ends the history, so the time of the write is unknown.
+	l.Advance(30 * time.Minute)
+	s.Put("/snapshot", string(s.Get("/snapshot").Want(200).Body)).Want(200)
+	require.Contains(t, apply("24h"), `"updated":1`)
+	require.Contains(t, apply("24h"), `"unchanged":1`)
 }
 
 func TestApplyOfBadInputChangesNothing(t *testing.T) {

@@ -92,19 +92,39 @@ func (p *plan) wanted(key string, stored fsmtest.KV) content {
 	return item
 }
 
-// decide returns the decision of a node that finds now as the newest state of a key.
-func (p *plan) decide(key string, now fsmtest.KV) decision {
-	target := p.at(p.to).keys[key] // missing for an apply, which accepts any deadline
+// hasWantedTTL returns the possible results of comparing the deadline of a version with the wanted
+// one. For an apply, that depends on what the node's history still has.
+func (p *plan) hasWantedTTL(key string, stored fsmtest.KV) []bool {
+	if p.ttls[key] != 0 && stored.Deadline != 0 {
+		return []bool{true, false}
+	}
+	return []bool{!expiresEarlier(stored, p.at(p.to).keys[key])}
+}
+
+// decide returns the possible decisions of a node that finds now as the newest state of a key.
+func (p *plan) decide(key string, now fsmtest.KV) (possible []decision) {
+	for _, hadTTL := range p.hasWantedTTL(key, p.old[key]) {
+		for _, hasTTL := range p.hasWantedTTL(key, now) {
+			if now != p.old[key] || hasTTL == hadTTL {
+				possible = append(possible, p.decideWith(key, now, hadTTL, hasTTL))
+			}
+		}
+	}
+	return possible
+}
+
+// decideWith is decide for one result of hasWantedTTL at from, and one for now.
+func (p *plan) decideWith(key string, now fsmtest.KV, hadTTL, hasTTL bool) decision {
 	old := p.old[key]
 	wanted := p.wanted(key, old)
 	isApply := p.items != nil
 	isExtra := isApply && !p.prune && !wanted.exists
-	wasAsWanted := contentOf(old) == wanted && !expiresEarlier(old, target)
+	wasAsWanted := contentOf(old) == wanted && hadTTL
 	changedBack := contentOf(now) == contentOf(old) && now.Session == "" && now.Deadline == 0
 	switch {
 	case isExtra && !wasAsWanted:
 		return keyExtra
-	case wasAsWanted && isApply && !isExtra && contentOf(now) != p.wanted(key, now):
+	case wasAsWanted && isApply && !isExtra && (contentOf(now) != p.wanted(key, now) || !hasTTL):
 		return keyConflict
 	case wasAsWanted && !wanted.exists:
 		return keyIgnored
@@ -116,7 +136,7 @@ func (p *plan) decide(key string, now fsmtest.KV) decision {
 		return keySkipped
 	case now.Modify == old.Modify || changedBack:
 		return keyWritable
-	case contentOf(now) == wanted && !expiresEarlier(now, target):
+	case contentOf(now) == wanted && hasTTL:
 		return keyDone
 	}
 	return keyConflict
@@ -139,10 +159,10 @@ func (p *plan) decisions(end uint64) map[string][]decision {
 	}
 	for key := range all {
 		old := p.old[key]
-		needsWrite := p.decide(key, old) == keyWritable
+		needsWrite := slices.Contains(p.decide(key, old), keyWritable)
 		var possible []decision
 		for _, v := range states {
-			possible = append(possible, p.decide(key, v.keys[key]))
+			possible = append(possible, p.decide(key, v.keys[key])...)
 			if needsWrite && v.keys[key].Modify != states[0].keys[key].Modify {
 				possible = append(possible, keyConflict) // the node accepts only one change back
 			}
@@ -283,8 +303,8 @@ func (p *plan) permits(index uint64, txn *command.Txn) error {
 		if p.items != nil && op.Ttl != int64(p.ttls[key]) {
 			return fmt.Errorf("it gives %s a wrong TTL", key)
 		}
-		if d := p.decide(key, p.at(index - 1).keys[key]); d != keyWritable {
-			return fmt.Errorf("it overwrites %s (%s)", key, d)
+		if d := p.decide(key, p.at(index - 1).keys[key]); !slices.Contains(d, keyWritable) {
+			return fmt.Errorf("it overwrites %s %s", key, d)
 		}
 	}
 	others := p.decisions(index - 1)
