@@ -152,7 +152,8 @@ func TestApplyComparesATTLWithThatOfTheLastWrite(t *testing.T) {
 	require.Contains(t, apply("1h"), `"created":1`)
 	l.Advance(30 * time.Minute)
 	retry := s.Post(fmt.Sprint("/apply?prefix=p/&from=", from), `{"items":{"p/k":"v"},"ttls":{"p/k":"1h"}}`)
-	require.Contains(t, string(retry.Want(200).Body), `"unchanged":1`, "a retry")
+	require.Zero(t, retry.Want(200).Uint("conflicts"), "a retry")
+	require.EqualValues(t, 1, retry.Uint("created"), "it reports the first attempt")
 	require.Contains(t, apply("1h"), `"unchanged":1`, "a repetition")
 	require.Contains(t, apply("61m"), `"updated":1`)
 
