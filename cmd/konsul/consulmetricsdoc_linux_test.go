@@ -36,7 +36,7 @@ func TestEveryMetricIsDocumented(t *testing.T) {
 		require.Zero(t, code, stderr)
 	}
 	lookUp(t, dnsAddr, "up.service.consul.")
-	second := start(t, nil, "--data-dir="+t.TempDir(), "--join="+first.url)
+	second := start(t, nil, "--data-dir="+t.TempDir(), "--join="+first.url, "--audit-file="+t.TempDir()+"/audit.log")
 
 	documented := documentedMetrics(t)
 	exported := map[string]metricShape{}

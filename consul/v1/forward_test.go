@@ -48,7 +48,8 @@ func startUpstream(t *testing.T, cfg service.Config, node service.Node, cl admin
 		frontendV1,
 		func(svc *service.Service) api.Frontend { return ui.New(svc).Frontend() },
 	}}, node, cl)}
-	s.Server = bubble.NewServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	config := s.api.HTTPServer()
+	config.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/health/live" {
 			s.requests.Add(1)
 			s.last.Store(r)
@@ -62,7 +63,8 @@ func startUpstream(t *testing.T, cfg service.Config, node service.Node, cl admin
 		default:
 			s.api.ServeHTTP(w, r)
 		}
-	}))
+	})
+	s.Server = bubble.Serve(t, s.api.Limit(bubble.Listen(t)), config)
 	t.Cleanup(s.api.Drain)
 	return s
 }

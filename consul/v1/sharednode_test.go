@@ -1,7 +1,6 @@
 package v1_test
 
 import (
-	"context"
 	"fmt"
 	"net"
 	"net/http"
@@ -82,12 +81,7 @@ func TestWhichCallersAreRemote(t *testing.T) {
 		require.Contains(t, w.Body.String(), `"node":"`+c.want+`"`, c.from)
 	}
 	for server, want := range map[*api.Server]int{direct: http.StatusCreated, behindProxy: http.StatusForbidden} {
-		r, w := httptest.NewRequest(http.MethodPost, "http://localhost/acl/bootstrap", nil), httptest.NewRecorder()
-		r = r.WithContext(context.WithValue(t.Context(), http.LocalAddrContextKey,
-			&net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)}))
-		r.RemoteAddr = "127.0.0.1:1234"
-		server.ServeHTTP(w, r)
-		require.Equal(t, want, w.Code, "the first token: %s", w.Body)
+		apitest.Serve(t, server).Post("/acl/bootstrap", "").Want(want)
 	}
 }
 
