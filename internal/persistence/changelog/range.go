@@ -57,6 +57,8 @@ type Filter struct {
 	// SkipNoise leaves out the changes whose Kind is not quiet. Range.Keys then ignores a key
 	// in the segments that have no other change of it.
 	SkipNoise bool
+	// Plan, if not nil, belongs to the one reader that uses this filter; see Range.Stride.
+	Plan *Plan
 	// uncached is for a copy of all changes, which would push the useful blocks out of the cache.
 	uncached bool
 }
@@ -164,7 +166,7 @@ func (p *part) walk(ctx context.Context, f Filter, backward bool, yield func(*Ch
 		if err := ctx.Err(); err != nil {
 			return false, err
 		}
-		changes, err := p.segment.changes(*b, f.uncached)
+		changes, err := p.segment.candidates(b.offset, f)
 		if err != nil {
 			return false, err
 		}
@@ -201,25 +203,35 @@ const (
 	manyKeys     = 8192
 )
 
+// among returns the numbers of the part's blocks in the directory of its segment: from low up to,
+// but not including, high.
+func (p *part) among(all []changeBlock) (low, high int) {
+	low = max(sort.Search(len(all), func(i int) bool { return p.from.less(all[i].first) })-1, 0)
+	high = sort.Search(len(all), func(i int) bool { return !all[i].first.less(p.to) })
+	return low, max(low, high)
+}
+
 // blocks returns the change blocks of the part. Unless wanted is nil, it marks those that have a
 // matching key.
 func (p *part) blocks(f Filter) (blocks []changeBlock, wanted []bool, err error) {
+	if f.Plan.covers(*p) {
+		return f.Plan.blocks(*p, f)
+	}
 	keys := keyCursor{segment: p.segment, filter: f}
 	keys.filter.SkipNoise = false // finding the first other key can take long
 	if err := keys.next(); err != nil || keys.done {
 		return nil, nil, err
 	}
-	all, err := p.segment.changeBlocks()
+	all, err := p.segment.changeBlocks(f)
 	if err != nil {
 		return nil, nil, err
 	}
-	low := max(sort.Search(len(all), func(i int) bool { return p.from.less(all[i].first) })-1, 0)
-	high := sort.Search(len(all), func(i int) bool { return !all[i].first.less(p.to) })
-	blocks = all[low:max(low, high)]
-	toRead := 0
-	for _, b := range blocks {
-		if !f.SkipNoise || !b.noise {
-			toRead++
+	low, high := p.among(all)
+	blocks = all[low:high]
+	toRead := len(blocks)
+	for i := 0; f.SkipNoise && i < len(blocks); i++ {
+		if blocks[i].noise {
+			toRead--
 		}
 	}
 	if toRead <= fewBlocks || f.uncached {

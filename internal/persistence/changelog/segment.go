@@ -155,28 +155,33 @@ const (
 	summaryBlock    = -8
 )
 
-// changeBlocks returns the directory of the change blocks.
-func (s *segment) changeBlocks() ([]changeBlock, error) {
+// changeBlocks returns the directory of the change blocks. The caller may read changeBlock.noise
+// only for a filter with SkipNoise, which gets a copy: the writer still changes that field.
+func (s *segment) changeBlocks(f Filter) ([]changeBlock, error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	if s.open != nil {
+	switch {
+	case s.open == nil:
+		return s.readList(changeDirectory, (*decoder).changeBlock)
+	case f.SkipNoise:
 		return slices.Clone(s.open.blocks), nil
 	}
-	return s.readList(changeDirectory, (*decoder).changeBlock)
+	return s.open.blocks, nil
 }
 
-// changes returns the changes of a block. If they are uncached, the caller may modify the list.
-func (s *segment) changes(b changeBlock, uncached bool) ([]Change, error) {
+// changes returns the changes of the block at an offset. If they are uncached, the caller may
+// modify the list.
+func (s *segment) changes(offset int64, uncached bool) ([]Change, error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	if s.open != nil && b.offset == s.size {
+	if s.open != nil && offset == s.size {
 		return decodeList(bytes.Clone(s.open.pending), (*decoder).change)
 	}
 	if uncached {
-		list, _, err := s.readUncached(b.offset, (*decoder).change)
+		list, _, err := s.readUncached(offset, (*decoder).change)
 		return list, err
 	}
-	return s.readList(b.offset, (*decoder).change)
+	return s.readList(offset, (*decoder).change)
 }
 
 // keysFrom returns some of the next keys in order, beginning at f.From; none if there are no more.
@@ -214,7 +219,7 @@ func (s *segment) keysFrom(f Filter) ([]keyEntry, error) {
 
 // readList returns the items of the block at an offset. The caller holds mu.
 func (s *segment) readList[T any](offset int64, item func(*decoder) T) ([]T, error) {
-	id := blockID{s.id, offset}
+	id := blockID{segment: s.id, offset: offset}
 	if list, ok := s.log.cache.get(id).([]T); ok {
 		return list, nil
 	}
