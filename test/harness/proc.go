@@ -12,6 +12,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // Memory is ProcessMemory of the node's process.
@@ -91,16 +93,13 @@ func statFields(b []byte) []string {
 	return strings.Fields(string(b[bytes.LastIndexByte(b, ')')+1:]))
 }
 
-// ProcessCPU reads utime+stime of a process; the kernel counts in 10 ms ticks.
+// ProcessCPU reads the CPU clock of a process, which counts user and system time in nanoseconds.
 func ProcessCPU(pid int) (time.Duration, error) {
-	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	if err != nil {
-		return 0, fmt.Errorf("reading processor time: %w", err)
+	var used unix.Timespec
+	if err := unix.ClockGettime(int32(^pid<<3|2), &used); err != nil { // as clock_getcpuclockid(3) on Linux
+		return 0, fmt.Errorf("reading the processor time of process %d: %w", pid, err)
 	}
-	f := statFields(b)
-	utime, _ := strconv.ParseInt(f[11], 10, 64)
-	stime, _ := strconv.ParseInt(f[12], 10, 64)
-	return time.Duration(utime+stime) * 10 * time.Millisecond, nil
+	return time.Duration(used.Nano()), nil
 }
 
 // BytesRead returns the number of bytes that a process has read with system calls. Reads from
