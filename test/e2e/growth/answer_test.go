@@ -82,7 +82,8 @@ func (n *node) follow(stop func()) *follower {
 func (f *follower) Write(b []byte) (int, error) {
 	from := max(len(f.output)-len(f.text)+1, 0)
 	f.output = append(f.output, b...)
-	if f.missing -= bytes.Count(f.output[from:], f.text); f.missing <= 0 {
+	f.missing -= bytes.Count(f.output[from:], f.text)
+	if f.missing <= 0 {
 		f.stop()
 	}
 	return len(b), nil

@@ -140,7 +140,8 @@ func (n *node) open(ctx context.Context, request, token string, f *follower) err
 		return err
 	}
 	defer response.Body.Close()
-	if _, err = io.Copy(f, response.Body); f.missing > 0 {
+	_, err = io.Copy(f, response.Body)
+	if f.missing > 0 {
 		return errors.Join(err, fmt.Errorf("%s: %s: %.300q", request, response.Status, f.output))
 	}
 	return nil
