@@ -47,7 +47,7 @@ func TestEntriesDependOnTheirToken(t *testing.T) {
 		state, _ := m.FSM.ACL()
 		who, _ := state.Authenticate("", 0)
 		if id != "" {
-			who = state.Of(state.Tokens[id])
+			who = state.Of(id)
 		}
 		put := &command.Txn{Then: []*command.Op{{Kind: command.Op_SET, Key: []byte("k")}}}
 		return fsmtest.Command{

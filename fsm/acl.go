@@ -3,7 +3,6 @@ package fsm
 import (
 	"bytes"
 	"fmt"
-	"slices"
 
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/keys"
@@ -109,7 +108,7 @@ func deletePolicy(tx *entryTx, all *record.Acl, name string) (*command.Result, e
 	if rule != "" {
 		return refuseACL(tx, command.Result_ACL_IN_RULE, rule)
 	}
-	user, err := findToken(tx, []byte(name), func(t *record.AclToken) bool { return slices.Contains(t.Policies, name) })
+	user, err := findToken(tx, withPolicy(name))
 	if err != nil {
 		return nil, err
 	}
@@ -119,46 +118,6 @@ func deletePolicy(tx *entryTx, all *record.Acl, name string) (*command.Result, e
 	tx.Delete(stored)
 	all.Policies--
 	return resultOf(tx, command.Result_OK), setRecord(tx, keys.ACLKey(), all)
-}
-
-// findToken returns the first result of findTokens; "" if there is none.
-func findToken(tx *entryTx, part []byte, is func(*record.AclToken) bool) (string, error) {
-	ids, err := findTokens(tx, part, 1, is)
-	if len(ids) == 0 {
-		return "", err
-	}
-	return ids[0], nil
-}
-
-// findTokens returns the ids of up to limit tokens that satisfy the predicate is. It
-// decodes only records that contain the bytes of part.
-func findTokens(tx *entryTx, part []byte, limit int, is func(*record.AclToken) bool) (ids []string, err error) {
-	prefix := keys.ACLTokenKey("")
-	err = tx.Scan(prefix, func(key, value []byte) error {
-		if !bytes.Contains(value, part) {
-			return nil
-		}
-		t := new(record.AclToken)
-		if err := keys.DecodeAt(key, value, t); err != nil {
-			return err
-		}
-		if is(t) {
-			ids = append(ids, string(key[len(prefix):]))
-		}
-		if len(ids) == limit {
-			return mvcc.ErrStop
-		}
-		return nil
-	})
-	if err != nil {
-		return nil, fmt.Errorf("reading tokens: %w", err)
-	}
-	return ids, nil
-}
-
-// findSecret returns the id of the token whose secret has a hash; "" if there is none.
-func findSecret(tx *entryTx, hash []byte) (id string, err error) {
-	return findToken(tx, hash, func(t *record.AclToken) bool { return bytes.Equal(t.Sha256, hash) })
 }
 
 // missingPolicy returns the refusal of a command that names a policy that does not exist, or nil.
@@ -186,7 +145,7 @@ func createToken(tx *entryTx, all *record.Acl, m *command.Acl) (*command.Result,
 	// If two tokens had the same secret, nodes could disagree on its permissions, and deleting one
 	// token would not end them.
 	if m.GivenSecret {
-		same, err := findSecret(tx, m.Sha256)
+		same, err := findToken(tx, withSecret(m.Sha256))
 		if err != nil {
 			return nil, err
 		}
@@ -226,6 +185,7 @@ func takenToken(tx *entryTx, m *command.Acl) (*command.Result, error) {
 }
 
 func addToken(tx *entryTx, all *record.Acl, m *command.Acl, t *record.AclToken) (*command.Result, error) {
+	tx.tokens.noteWrite(m.Id)
 	t.SignInKey = m.SignInKey
 	t.CreateIndex, t.ModifyIndex = tx.Index(), tx.Index()
 	t.Time, t.Author = tx.stamp.Wall, tx.author
@@ -277,6 +237,7 @@ func changeToken(tx *entryTx, id string, change func(*record.AclToken)) (*comman
 		return refuseACL(tx, command.Result_ACL_NOT_FOUND, id)
 	}
 	change(t)
+	tx.tokens.noteWrite(id)
 	t.ModifyIndex = tx.Index()
 	t.Time, t.Author = tx.stamp.Wall, tx.author
 	res := resultOf(tx, command.Result_OK)
@@ -319,7 +280,7 @@ func deleteToken(tx *entryTx, all *record.Acl, id string) (*command.Result, erro
 	if removed == nil {
 		return refuseACL(tx, command.Result_ACL_NOT_FOUND, id)
 	}
-	other, err := findToken(tx, []byte(removed.Name), func(t *record.AclToken) bool { return t.Name == removed.Name })
+	other, err := findToken(tx, withName(removed.Name))
 	if err == nil && other == "" {
 		err = markRevoked(tx, removed.Name)
 	}
@@ -373,7 +334,7 @@ func bootstrapACL(tx *entryTx, all *record.Acl, m *command.Acl) (*command.Result
 	if all.Bootstrapped {
 		return resultOf(tx, command.Result_ACL_BOOTSTRAPPED), nil
 	}
-	same, err := findSecret(tx, m.Sha256)
+	same, err := findToken(tx, withSecret(m.Sha256))
 	if err != nil {
 		return nil, err
 	}

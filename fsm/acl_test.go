@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -64,8 +65,8 @@ func TestTheTokensAreNotOlderThanThePublishedIndex(t *testing.T) {
 	go func() {
 		for n := uint64(0); n < all; {
 			n = m.DB.Published() - base
-			if state, _ := m.ACL(); uint64(len(state.Policies)) < n {
-				checked <- fmt.Errorf("%d policies after %d entries", len(state.Policies), n)
+			if state, _ := m.ACL(); uint64(len(slices.Collect(state.Policies()))) < n {
+				checked <- fmt.Errorf("%d policies after %d entries", len(slices.Collect(state.Policies())), n)
 				return
 			}
 		}
@@ -176,8 +177,8 @@ func TestTokensExpire(t *testing.T) {
 	if ended := m.Tick(time.Hour); ended != 1 {
 		t.Errorf("%d records ended", ended)
 	}
-	if state, _ := m.ACL(); len(state.Tokens) != 1 || state.Tokens["long"] == nil {
-		t.Errorf("tokens %v", state.Tokens)
+	if state, _ := m.ACL(); state.TokenCount() != 1 || state.Token("long") == nil {
+		t.Errorf("tokens %v", slices.Collect(state.Tokens()))
 	}
 }
 
@@ -243,8 +244,8 @@ func TestTheFirstTokenIsCreatedOnce(t *testing.T) {
 	again := first("c")
 	again.Sha256 = first("b").Sha256 // from the same file
 	mustCode(t, access(m, 1, again), command.Result_OK, "")
-	if state, _ := m.ACL(); len(state.Tokens) != 1 || state.Tokens["c"] == nil {
-		t.Errorf("tokens %v", state.Tokens)
+	if state, _ := m.ACL(); state.TokenCount() != 1 || state.Token("c") == nil {
+		t.Errorf("tokens %v", slices.Collect(state.Tokens()))
 	}
 }
 
@@ -338,9 +339,9 @@ func TestRestoreAndTokens(t *testing.T) {
 		mustBeSound(t, backupOf(t, m))
 		want := map[bool]int{false: 1, true: 0}[withACL] // tokens that never expire
 		m.Tick(5 * time.Hour)
-		if state, _ := m.ACL(); len(state.Tokens) != want || len(state.Policies) != 1 {
+		if state, _ := m.ACL(); state.TokenCount() != want || len(slices.Collect(state.Policies())) != 1 {
 			t.Errorf("with_acl %v: after all have expired there are %d tokens and %d policies",
-				withACL, len(state.Tokens), len(state.Policies))
+				withACL, state.TokenCount(), len(slices.Collect(state.Policies())))
 		}
 	}
 }

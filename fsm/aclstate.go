@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"crypto/sha256"
 	"fmt"
-	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -31,14 +30,16 @@ type aclState struct {
 	// the change shortly before it is read into state. Readers wait for that on settled.
 	behind  uint64
 	settled *sync.Cond
-	// epoch is the last argument of limitDeadlines. Only the applying goroutine uses it.
-	epoch time.Time
+	// epochs limits the local deadlines of the tokens.
+	epochs  acl.Epochs
+	overdue overdueTokens
 	// started is when this node began to apply entries.
 	started time.Time
 }
 
 func (a *aclState) init(db *mvcc.DB) {
 	a.db, a.settled, a.started = db, sync.NewCond(a.mu.RLocker()), time.Now()
+	a.state = acl.NewEditor().State()
 }
 
 // ACL returns all policies and tokens as of the newest published index, and a channel that is
@@ -62,14 +63,14 @@ func (f *FSM) StaleACL() *acl.State {
 	return f.acl.state
 }
 
-// before returns the policies and tokens that the entry at an index sees; nil if the entry is
-// applied again, because the published ones may then be newer. Only the applying goroutine calls
-// it.
-func (a *aclState) before(index uint64) *acl.State {
+// before returns the index of the policies and tokens that the entry at an index sees. It has no
+// state if the entry is applied again, because the published one may then be newer. Only the
+// applying goroutine calls it.
+func (a *aclState) before(index uint64) *tokenIndex {
 	if index <= a.db.Published() {
-		return nil
+		return new(tokenIndex)
 	}
-	return a.state
+	return &tokenIndex{state: a.state}
 }
 
 // expect records that the engine is about to publish a change at an index; 0 = there is none. set
@@ -87,6 +88,7 @@ func (a *aclState) expect(index uint64) {
 }
 
 func (a *aclState) set(s *acl.State) {
+	a.epochs.Trim(s)
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.changed != nil {
@@ -114,22 +116,21 @@ func (a *aclState) load(savedAt int64) error {
 		return fmt.Errorf("reading policies and tokens: %w", err)
 	}
 	defer view.Close()
-	next := &aclRecords{
-		Policies:   map[string]*acl.Policy{},
-		Tokens:     map[string]*acl.Token{},
-		LoginRules: map[string]*acl.LoginRule{},
-	}
-	if err := view.Scan(keys.ACLKey(), nil, next.set); err != nil {
-		return fmt.Errorf("reading policies and tokens: %w", err)
-	}
 	now, err := view.Time()
 	if err != nil {
 		return fmt.Errorf("reading cluster time: %w", err)
 	}
 	saved := command.Stamp{Cluster: now, Wall: savedAt / int64(time.Microsecond)}
-	a.adopt(next.Tokens, func(t *acl.Token) { limitByWall(t, saved) })
-	a.limitDeadlines(next.Tokens, epochOf(now, time.Now()))
-	a.set(next.build())
+	next := aclRecords{acl.NewEditor(), func(t *acl.Token) {
+		if a.adopt(t) {
+			limitByWall(t, saved)
+		}
+	}}
+	if err := view.Scan(keys.ACLKey(), nil, next.set); err != nil {
+		return fmt.Errorf("reading policies and tokens: %w", err)
+	}
+	a.observe(epochOf(now, time.Now()))
+	a.set(next.State())
 	return nil
 }
 
@@ -148,7 +149,11 @@ func (a *aclState) update(logs []*raft.Log, changes []history.Change, epoch time
 		return fmt.Errorf("reading policies and tokens: %w", err)
 	}
 	defer view.Close()
-	next := newACLRecords(a.state)
+	next := aclRecords{a.state.Edit(), func(t *acl.Token) {
+		if a.adopt(t) {
+			a.limitIfOld(t, logs)
+		}
+	}}
 	for i := range changes {
 		if !isACLChange(changes[i]) {
 			continue
@@ -163,77 +168,58 @@ func (a *aclState) update(logs []*raft.Log, changes []history.Change, epoch time
 			return fmt.Errorf("reading policies and tokens: %w", err)
 		}
 	}
-	a.adopt(next.Tokens, func(t *acl.Token) { a.limitIfOld(t, logs) })
-	a.limitDeadlines(next.Tokens, epoch)
-	a.set(next.build())
+	a.observe(epoch)
+	a.set(next.State())
 	return nil
 }
 
 // catchUp corrects the local deadlines of tokens that this node has applied late. It ignores a
 // replayed entry, whose stamp says nothing about the age of newer tokens.
 func (a *aclState) catchUp(applied uint64, epoch time.Time) {
-	if applied >= a.db.Published() && epoch.Before(a.epoch) {
-		a.limitDeadlines(a.state.Tokens, epoch)
+	if applied >= a.db.Published() {
+		a.observe(epoch)
 	}
 }
 
-// limitDeadlines makes the tokens expire on this node as if cluster time did not stop from now on.
-// That is never early, because cluster time does not run faster than real time.
-func (a *aclState) limitDeadlines(tokens map[string]*acl.Token, epoch time.Time) {
-	a.epoch = epoch
-	for _, t := range tokens {
-		if t.Expires != 0 {
-			t.LocalDeadline.Limit(epoch.Add(time.Duration(t.Expires)))
-		}
-	}
+// observe makes the tokens expire on this node as if cluster time did not stop from now on.
+func (a *aclState) observe(epoch time.Time) {
+	a.epochs.Observe(epoch)
+	a.overdue.observe(epoch)
 }
 
-// adopt gives the decoded tokens that expire a local deadline, and calls first for those that this
-// node does not have yet. The others keep theirs, so that an update, a snapshot or a restore does
-// not extend their life.
-func (a *aclState) adopt(tokens map[string]*acl.Token, first func(*acl.Token)) {
-	var known map[string]*acl.Token
-	if a.state != nil {
-		known = a.state.Tokens
+// adopt gives a decoded token that expires a local deadline, and reports whether this node gets the
+// token for the first time. Otherwise the deadline is not later than before, so that an update, a
+// snapshot or a restore does not extend the token's life.
+func (a *aclState) adopt(t *acl.Token) (first bool) {
+	if t.Expires == 0 {
+		return false
 	}
-	for id, t := range tokens {
-		switch old := known[id]; {
-		case t.Expires == 0 || t.LocalDeadline != nil:
-		case old != nil && old.CreateIndex == t.CreateIndex && old.Expires != 0:
-			t.LocalDeadline = old.LocalDeadline
-		default:
-			t.LocalDeadline = new(acl.Deadline)
-			first(t)
-		}
+	var previous *acl.Deadline
+	if old := a.state.Token(t.ID); old != nil && old.CreateIndex == t.CreateIndex {
+		previous = old.LocalDeadline
 	}
+	t.LocalDeadline = a.epochs.NewDeadline(t.Expires, previous)
+	return previous == nil
 }
 
 func isACLChange(c history.Change) bool { return bytes.HasPrefix(c.Key, keys.ACLKey()) }
 
-// aclRecords are the parts of the next acl.State. Policies and tokens are never changed, so states
-// share them.
-type aclRecords acl.Records
-
-func newACLRecords(from *acl.State) *aclRecords {
-	return &aclRecords{
-		Bootstrapped: from.Bootstrapped,
-		Policies:     maps.Clone(from.Policies),
-		Tokens:       maps.Clone(from.Tokens),
-		LoginRules:   maps.Clone(from.LoginRules),
-	}
+// aclRecords decodes records into the next acl.State.
+type aclRecords struct {
+	acl.Editor
+	// prepare gets each token before the state does.
+	prepare func(*acl.Token)
 }
 
-func (r *aclRecords) build() *acl.State { return acl.NewState(acl.Records(*r)) }
-
 // set decodes one record.
-func (r *aclRecords) set(stored, value []byte) error {
+func (r aclRecords) set(stored, value []byte) error {
 	kind, rest := keys.KindOf(stored)
 	name := string(rest)
 	switch kind {
 	case keys.KindACL:
 		var all record.Acl
 		err := keys.DecodeAt(stored, value, &all)
-		r.Bootstrapped = all.Bootstrapped
+		r.SetBootstrapped(all.Bootstrapped)
 		return err
 	case keys.KindACLPolicy:
 		var p record.AclPolicy
@@ -241,10 +227,10 @@ func (r *aclRecords) set(stored, value []byte) error {
 			return err
 		}
 		rules, err := acl.Parse([]byte(p.Rules))
-		r.Policies[name] = &acl.Policy{
+		r.SetPolicy(&acl.Policy{
 			Name: name, Description: p.Description, Rules: rules, ModifyIndex: p.ModifyIndex,
 			LastChange: acl.LastChange{Time: record.WallTime(p.Time), Author: p.Author},
-		}
+		})
 		return err
 	case keys.KindACLLoginRule:
 		var saved record.AclLoginRule
@@ -258,7 +244,7 @@ func (r *aclRecords) set(stored, value []byte) error {
 		rule.Name, rule.ModifyIndex = name, saved.ModifyIndex
 		rule.DeniedNames = saved.DeniedNames
 		rule.LastChange = acl.LastChange{Time: record.WallTime(saved.Time), Author: saved.Author}
-		r.LoginRules[name] = rule
+		r.SetLoginRule(rule)
 		return nil
 	case keys.KindACLRevocations: // they decide on no request
 		return nil
@@ -276,18 +262,19 @@ func (r *aclRecords) set(stored, value []byte) error {
 		if copy(token.Hash[:], t.Sha256) != sha256.Size {
 			return fmt.Errorf("record %q: a hash of %d bytes", stored, len(t.Sha256))
 		}
-		r.Tokens[name] = token
+		r.prepare(token)
+		r.SetToken(token)
 		return nil
 	}
 }
 
-func (r *aclRecords) drop(stored []byte) {
+func (r aclRecords) drop(stored []byte) {
 	switch kind, rest := keys.KindOf(stored); kind {
 	case keys.KindACLPolicy:
-		delete(r.Policies, string(rest))
+		r.DeletePolicy(string(rest))
 	case keys.KindACLLoginRule:
-		delete(r.LoginRules, string(rest))
+		r.DeleteLoginRule(string(rest))
 	case keys.KindACLToken:
-		delete(r.Tokens, string(rest))
+		r.DeleteToken(string(rest))
 	}
 }

@@ -25,6 +25,8 @@ type entryTx struct {
 	work   work
 	access bool   // the entry may have changed policies or tokens
 	raised uint32 // the format to which the entry has raised the log; 0 = none
+	// tokens outlasts the entry; see applyEntry.
+	tokens *tokenIndex
 	// tokenName decides which sessions the entry owns. Unlike author, no client can choose it.
 	tokenName string
 	// operator is set if the header lets the entry use the sessions of all owners.
@@ -74,7 +76,7 @@ func (tx *entryTx) overByteLimit() bool {
 }
 
 func (tx *entryTx) begin(t *mvcc.Tx, stamp command.Stamp) {
-	*tx = entryTx{Tx: t, stamp: stamp}
+	*tx = entryTx{Tx: t, stamp: stamp, tokens: tx.tokens}
 }
 
 // Savepoint makes Rollback keep the entry's writes so far. The entry must have no message.

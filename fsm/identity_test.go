@@ -3,6 +3,7 @@ package fsm_test
 import (
 	"bytes"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -21,7 +22,7 @@ import (
 // loginOf makes a login with the present version of its rule. The secret of the token is its id.
 func loginOf(m *Machine, id, name string, replaces ...string) *command.Acl {
 	state, _ := m.ACL()
-	rule := state.LoginRules[acl.LoginRuleOf(name)]
+	rule := state.LoginRule(acl.LoginRuleOf(name))
 	c := tokenOf(id, time.Hour, rule.Policies...)
 	c.Step, c.Name, c.RuleIndex, c.Replaces = command.Acl_LOGIN, name, rule.ModifyIndex, replaces
 	return c
@@ -30,7 +31,7 @@ func loginOf(m *Machine, id, name string, replaces ...string) *command.Acl {
 // signed returns a command that a token has authorized.
 func signed(m *Machine, token string, t command.Type, message proto.Message) Command {
 	state, _ := m.ACL()
-	return Command{Type: t, Message: message, Token: token, TokenVersion: state.Of(state.Tokens[token]).Version}
+	return Command{Type: t, Message: message, Token: token, TokenVersion: state.Of(token).Version}
 }
 
 // revokedAt returns the index in the marker of an owner; 0 if there is none.
@@ -131,8 +132,8 @@ func TestRestoreOfLoginRulesAndRevocations(t *testing.T) {
 		}
 		mustBeSound(t, backupOf(t, m))
 		state, _ := m.ACL()
-		require.Len(t, state.LoginRules, 1)
-		require.Contains(t, state.LoginRules, rule)
+		require.Len(t, slices.Collect(state.LoginRules()), 1)
+		require.NotNil(t, state.LoginRule(rule))
 		require.Zero(t, revokedAt(t, m, "cluster/"))
 
 		m.Tick(time.Minute + command.RevokedFor - 1)

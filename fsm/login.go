@@ -67,17 +67,14 @@ func deleteLoginRule(tx *entryTx, all *record.Acl, name string) (*command.Result
 
 // revokeLogins removes the tokens of a rule, and marks all its names as revoked.
 func revokeLogins(tx *entryTx, all *record.Acl, rule string) error {
-	prefix := acl.LoginPrefix(rule)
-	ids, err := findTokens(tx, []byte(prefix), command.MaxTokens, func(t *record.AclToken) bool {
-		return acl.LoginRuleOf(t.Name) == rule
-	})
+	ids, err := findTokens(tx, ofRule(rule, func(string) bool { return true }), command.MaxTokens)
 	if err != nil {
 		return err
 	}
 	if err := removeTokens(tx, all, ids); err != nil {
 		return err
 	}
-	return markRevoked(tx, prefix)
+	return markRevoked(tx, acl.LoginPrefix(rule))
 }
 
 // revokeDenied removes the tokens of the names that m adds to the denied names of its rule, and
@@ -93,8 +90,8 @@ func revokeDenied(tx *entryTx, all *record.Acl, m *command.Acl, before []string)
 			return err
 		}
 	}
-	isAdded := func(t *record.AclToken) bool { return added[t.Name] }
-	ids, err := findTokens(tx, []byte(acl.LoginPrefix(m.Id)), command.MaxTokens, isAdded)
+	isAdded := func(name string) bool { return added[name] }
+	ids, err := findTokens(tx, ofRule(m.Id, isAdded), command.MaxTokens)
 	if err != nil {
 		return err
 	}

@@ -59,9 +59,14 @@ var handlers = map[command.Type]handler{
 	command.Type_TYPE_LOCK_DELAY_END:  decoded(applyLockDelayEnd),
 }
 
-// applyEntry decodes one entry and hands it to its handler. tokens is nil, or has the tokens and
-// policies of the state before the entry.
-func applyEntry(tx *entryTx, data []byte, tokens *acl.State) (*command.Result, error) {
+// applyEntry decodes one entry and hands it to its handler. tokens is the index of the entries that
+// share its write to the engine, or nil if an earlier one of them may have changed policies or
+// tokens. The index then still names candidates, but cannot authorize the entry.
+func applyEntry(tx *entryTx, data []byte, tokens *tokenIndex) (*command.Result, error) {
+	var current *acl.State
+	if tokens != nil {
+		tx.tokens, current = tokens, tokens.state
+	}
 	entry, err := command.Decode(data)
 	if err != nil {
 		return nil, err
@@ -72,7 +77,7 @@ func applyEntry(tx *entryTx, data []byte, tokens *acl.State) (*command.Result, e
 	}
 	// The check comes first, so a deleted token does not get the result of an idempotency key, and
 	// the key does not store the refusal.
-	name, ok, err := authorized(entry.Header, tx, tokens, tx.now)
+	name, ok, err := authorized(entry.Header, tx, current, tx.now)
 	if err != nil || !ok {
 		return &command.Result{Code: command.Result_ACCESS_CHANGED, Index: tx.Index()}, err
 	}

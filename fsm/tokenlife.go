@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -76,8 +77,11 @@ func (f *FSM) TokenLimits() (limits []*command.TokenLimit) {
 	if f.Format() < logformat.V7 {
 		return nil
 	}
-	now := f.ClusterTime()
-	for _, t := range f.StaleACL().Tokens {
+	stamp, seen := f.Clock()
+	now := stamp + int64(max(time.Since(seen), 0))
+	epoch := epochOf(stamp, seen)
+	f.acl.overdue.observe(epoch)
+	for _, t := range f.acl.overdue.candidates(f.StaleACL(), epoch, now) {
 		endsSoon := t.Expires-now < int64(time.Second) // or never, if Expires is 0
 		if endsSoon {
 			continue
@@ -89,6 +93,61 @@ func (f *FSM) TokenLimits() (limits []*command.TokenLimit) {
 		}
 	}
 	return limits
+}
+
+// overdueTokens finds the tokens that TokenLimits must examine, without visiting all of them in
+// each call. Such a token lacks a deadline on the wall clock, or has a *lead*: its local deadline
+// is before its deadline in cluster time. A lead grows only as much as the epoch does.
+type overdueTokens struct {
+	mu   sync.Mutex
+	ids  map[string]struct{}
+	seen acl.Revision
+	// earliest is the earliest epoch since all tokens were visited.
+	earliest time.Time
+}
+
+// maxLead bounds both the lead of a token that is no candidate, and its growth until the next visit
+// of all tokens. TokenLimits ignores a lead below the sum.
+const maxLead = time.Second / 2
+
+func (o *overdueTokens) observe(epoch time.Time) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if epoch.Before(o.earliest) {
+		o.earliest = epoch
+	}
+}
+
+// candidates visits the earlier candidates and the tokens that have changed. After an outage it
+// visits all tokens.
+func (o *overdueTokens) candidates(s *acl.State, epoch time.Time, now int64) (found []*acl.Token) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	ids := map[string]struct{}{}
+	visit := func(t *acl.Token) {
+		if t == nil || t.Expires == 0 {
+			return
+		}
+		_, has := ids[t.ID]
+		if lead := time.Duration(t.Expires-now) - t.Left(now); !has && (t.WallDeadline.IsZero() || lead >= maxLead) {
+			ids[t.ID], found = struct{}{}, append(found, t)
+		}
+	}
+	if changed, known := s.ChangedSince(o.seen); known && epoch.Sub(o.earliest) < maxLead {
+		for id := range o.ids {
+			visit(s.Token(id))
+		}
+		for id := range changed {
+			visit(s.Token(id))
+		}
+	} else {
+		o.earliest = epoch
+		for t := range s.Tokens() {
+			visit(t)
+		}
+	}
+	o.ids, o.seen = ids, s.Revision()
+	return found
 }
 
 // confirmedLeft is t.Left, unless the present wall clock gives the token longer. The clock may have
@@ -114,7 +173,7 @@ func (f *FSM) LimitTokensByLog(read func(uint64, *raft.Log) error) {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	for _, t := range f.acl.state.Tokens {
+	for t := range f.acl.state.Tokens() {
 		if t.Expires != 0 && t.CreateIndex <= f.startIndex && f.RestoreIndex() <= l.Index {
 			limitByWall(t, stamp)
 		}

@@ -28,7 +28,7 @@ func TestACorrectedClockLimitsNoValidToken(t *testing.T) {
 		create("valid", 10*time.Minute)
 		create("expired", 2*time.Hour)
 		// A test cannot set the wall clock. This is what a start with the clock a day ahead leaves.
-		for _, token := range m.StaleACL().Tokens {
+		for token := range m.StaleACL().Tokens() {
 			token.LocalDeadline.Limit(time.Now().Add(-23 * time.Hour))
 		}
 

@@ -102,8 +102,8 @@ func TestTheFirstTokenOfTheConfiguration(t *testing.T) {
 			mustManage(t, n, "configured")
 		}
 		state, _ := c.Leader().Store.FSM().ACL()
-		require.Len(t, state.Tokens, 1)
-		for _, token := range state.Tokens {
+		require.Equal(t, 1, state.TokenCount())
+		for token := range state.Tokens() {
 			require.Equal(t, acl.SignInKey("configured"), token.SignInKey)
 		}
 	})
@@ -117,9 +117,9 @@ func TestAResetRevivesNoTokenOfTheConfiguration(t *testing.T) {
 		n := c.Nodes[0]
 		mustManage(t, n, "revoked")
 		state, _ := n.Store.FSM().ACL()
-		for id := range state.Tokens {
+		for token := range state.Tokens() {
 			_, err := n.Store.Apply(t.Context(),
-				raftstore.Own("test", &command.Acl{Step: command.Acl_DELETE_TOKEN, Id: id}))
+				raftstore.Own("test", &command.Acl{Step: command.Acl_DELETE_TOKEN, Id: token.ID}))
 			require.NoError(t, err)
 		}
 		restart := func(n *raftstoretest.Node) *acl.State {
@@ -130,13 +130,13 @@ func TestAResetRevivesNoTokenOfTheConfiguration(t *testing.T) {
 		}
 		n.Stop()
 		require.NoError(t, offline.ResetACL(n.Config, nil))
-		require.Empty(t, restart(n).Tokens)
+		require.Zero(t, restart(n).TokenCount())
 		c.Nodes[1].Stop()
-		require.Empty(t, restart(c.Nodes[1]).Tokens)
+		require.Zero(t, restart(c.Nodes[1]).TokenCount())
 
 		n.Stop()
 		require.NoError(t, offline.ResetACL(n.Config, next[:]))
-		require.Len(t, restart(n).Tokens, 1)
+		require.Equal(t, 1, restart(n).TokenCount())
 		mustManage(t, c.Nodes[2], "next")
 	})
 }
@@ -176,8 +176,8 @@ func TestRestoresAndTokens(t *testing.T) {
 		}
 		for _, n := range c.Nodes {
 			mustManage(t, n, "of-the-backup")
-			if state, _ := n.Store.FSM().ACL(); len(state.Tokens) != 1 {
-				t.Errorf("%s has %d tokens", n.ID, len(state.Tokens))
+			if state, _ := n.Store.FSM().ACL(); state.TokenCount() != 1 {
+				t.Errorf("%s has %d tokens", n.ID, state.TokenCount())
 			}
 		}
 	})
@@ -194,7 +194,7 @@ func TestAForwardedCommandKeepsItsIdentity(t *testing.T) {
 			require.NoError(t, err)
 			state, _ := leader.Store.FSM().ACL()
 			res, err := follower.Store.Apply(t.Context(),
-				raftstore.Proposal{Command: m, By: state.Of(state.Tokens[id])})
+				raftstore.Proposal{Command: m, By: state.Of(id)})
 			require.NoError(t, err)
 			return res.Code
 		}

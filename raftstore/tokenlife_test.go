@@ -36,7 +36,7 @@ func lifeOf(t *testing.T, s *raftstore.Store, id string) time.Duration {
 	if _, err := state.Authenticate(id, s.FSM().ClusterTime()); err != nil {
 		return 0
 	}
-	return state.Tokens[id].Left(s.FSM().ClusterTime())
+	return state.Token(id).Left(s.FSM().ClusterTime())
 }
 
 func TestAnExpiredTokenStaysExpired(t *testing.T) {
@@ -101,7 +101,7 @@ func TestAnExpiredTokenStaysExpired(t *testing.T) {
 					apply(raftstore.Own("test", fsmtest.Raise().Message))
 					time.Sleep(5 * time.Second)
 					state, _ := n.Store.FSM().ACL()
-					require.NotContains(t, state.Tokens, "short")
+					require.Nil(t, state.Token("short"))
 					gaps["restart"](t, n, nil)
 					check()
 				})
@@ -123,7 +123,7 @@ func TestSkewDoesNotEndANewToken(t *testing.T) {
 			})
 		}
 		state, _ := m.ACL()
-		require.Equal(t, 10*time.Second, state.Tokens["new"].Left(1))
-		require.Zero(t, state.Tokens["old"].Left(1))
+		require.Equal(t, 10*time.Second, state.Token("new").Left(1))
+		require.Zero(t, state.Token("old").Left(1))
 	})
 }

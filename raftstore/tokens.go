@@ -27,7 +27,7 @@ func (n *node) RequiredTokens() bool {
 		}
 	}
 	state, _ := n.fsm.ACL()
-	return state.Bootstrapped || len(state.Tokens) > 0
+	return state.Bootstrapped || state.TokenCount() > 0
 }
 
 // RecordTokens sets the result of RequiredTokens for the next start.

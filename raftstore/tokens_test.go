@@ -29,7 +29,7 @@ func TestTokensThatAreOnlyInTheLogCountAsRequired(t *testing.T) {
 
 		n.Start()
 		state, _ := n.Store.FSM().ACL()
-		require.Empty(t, state.Tokens, "the log is applied only after an election")
+		require.Zero(t, state.TokenCount(), "the log is applied only after an election")
 		require.True(t, n.Store.RequiredTokens())
 		require.NoError(t, n.Store.RecordTokens(false))
 		require.False(t, n.Store.RequiredTokens())

@@ -2,8 +2,7 @@ package server
 
 import (
 	"crypto/x509"
-	"maps"
-	"slices"
+	"iter"
 	"sync"
 
 	"github.com/neogan74/konsul/internal/security/acl"
@@ -24,7 +23,7 @@ func (s *Server) monitorCertificates() expiry.Monitor {
 			{Use: "client_ca", Name: "tls.client_ca_file", First: clientCA},
 			{Use: "peer", Name: "tls.peer.cert_file", First: peer},
 			{Use: "peer_ca", Name: "tls.peer.ca_file", First: peerCA},
-			logins.source(tokens.LoginRules),
+			logins.source(tokens.LoginRules()),
 		}
 	}
 }
@@ -37,21 +36,20 @@ type loginAuthorities struct {
 }
 
 // source returns the rule whose CA certificate expires first.
-func (l *loginAuthorities) source(rules map[string]*acl.LoginRule) expiry.Source {
+func (l *loginAuthorities) source(rules iter.Seq[*acl.LoginRule]) expiry.Source {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	known := l.first
 	l.first = map[*acl.LoginRule]*x509.Certificate{}
 	source := expiry.Source{Use: "login_ca"}
-	for _, name := range slices.Sorted(maps.Keys(rules)) {
-		rule := rules[name]
+	for rule := range rules {
 		cert, ok := known[rule]
 		if !ok {
 			cert = pemfile.FirstToExpire([]byte(rule.CA))
 		}
 		l.first[rule] = cert
 		if cert != nil && (source.First == nil || cert.NotAfter.Before(source.First.NotAfter)) {
-			source.Name = "the login rule " + name
+			source.Name = "the login rule " + rule.Name
 			source.First = cert
 		}
 	}

@@ -41,7 +41,7 @@ func (s *Server) warnings() []string {
 
 // tokenWarnings describes the conflicts between the cluster's tokens and this node's configuration.
 func (s *Server) tokenWarnings(tokens *acl.State) []string {
-	if len(tokens.Tokens) == 0 {
+	if tokens.TokenCount() == 0 {
 		return nil
 	}
 	if !s.cfg.ACL.Enabled {

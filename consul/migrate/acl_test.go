@@ -359,7 +359,7 @@ func TestAnInterruptedFirstPassRecordsItsTokens(t *testing.T) {
 		ctx, interrupt := context.WithCancel(t.Context())
 		defer interrupt()
 		ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GetConn: func(string) {
-			if state, _ := m.konsul.Node.ACL(); state.Tokens["alice"] != nil {
+			if state, _ := m.konsul.Node.ACL(); state.Token("alice") != nil {
 				interrupt()
 			}
 		}})

@@ -42,6 +42,11 @@ func TestUnreadResponsesStayInTheBudgetInV1(t *testing.T) {
 	}, frontendV1)
 }
 
+func TestWaitsKeepNoOldTokensInV1(t *testing.T) {
+	frontendtest.WaitsKeepNoOldTokens(t,
+		[]string{"GET /v1/kv/held?index=INDEX", "GET /v1/health/service/s?index=INDEX"}, frontendV1)
+}
+
 func TestResponsesEndWithTheirTokenInV1(t *testing.T) {
 	frontendtest.ResponsesEndWithTheirToken(t,
 		[]string{"/v1/kv/k/?recurse", "/v1/health/service/s?index=1"}, frontendV1)

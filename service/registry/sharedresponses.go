@@ -47,7 +47,7 @@ type sharedResponses struct {
 type queryKey struct {
 	request [sha256.Size]byte
 	level   acl.Level
-	allowed *acl.Permissions
+	allowed acl.Sum
 }
 
 type sharedQuery struct {
@@ -112,7 +112,7 @@ func take(ctx context.Context, tokens chan struct{}) error {
 
 func (s *sharedResponses) query(q *Query, allowed *acl.Permissions) *sharedQuery {
 	request := q.Key + "\x00" + q.Scope.Service + "\x00" + q.Scope.Node + "\x00" + q.Scope.NodeID
-	key := queryKey{sha256.Sum256([]byte(request)), q.level(), allowed}
+	key := queryKey{sha256.Sum256([]byte(request)), q.level(), allowed.Sum()}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if known := s.queries[key]; known != nil {

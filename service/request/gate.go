@@ -55,7 +55,7 @@ func NewGate(cfg Config, authority Authority, clock func() int64) *Gate {
 	cfg.ReadTimeout = cmp.Or(cfg.ReadTimeout, 10*time.Second)
 	cfg.Logger = cmp.Or(cfg.Logger, hclog.NewNullLogger()).Named("api")
 	g := &Gate{cfg: cfg, authority: authority, clock: clock}
-	g.long = LongRequests{authority: authority, open: make(map[*LongRequest]struct{})}
+	g.long = LongRequests{authority: authority, open: requestSet{}, byToken: map[string]requestSet{}}
 	g.stopping, g.drain = context.WithCancel(context.Background())
 	return g
 }

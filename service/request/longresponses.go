@@ -1,6 +1,8 @@
 package request
 
 import (
+	"iter"
+	"maps"
 	"time"
 
 	"github.com/neogan74/konsul/internal/registry"
@@ -94,7 +96,11 @@ func (r *LongRequest) Flowing() bool { return r.response != nil && !r.response.c
 func (l *LongRequests) ReviewResponses() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for r := range l.open {
+	reviewResponses(maps.Keys(l.open))
+}
+
+func reviewResponses(requests iter.Seq[*LongRequest]) {
+	for r := range requests {
 		if r.response != nil && r.response.mustEnd(r.who) {
 			r.end(nil)
 		}

@@ -13,13 +13,11 @@ import (
 )
 
 // replicatedTokens is the Authority of a node. It decides on the node's copy of the tokens, which
-// can be out of date. A caller's credential is the *acl.State from which its identity comes.
+// can be out of date. It gives a caller no credential, but sets access.revision.
 type replicatedTokens struct{ backend *Backend }
 
-func (a *access) tokens() *acl.State {
-	tokens, _ := a.credential.(*acl.State)
-	return tokens
-}
+// identified reports whether the identity comes from this node's tokens.
+func (a *access) identified() bool { return a.revision != acl.Revision{} }
 
 func (t replicatedTokens) Authorize(ctx context.Context, c *Caller, name []byte) error {
 	b := t.backend
@@ -46,7 +44,7 @@ func (t replicatedTokens) Authorize(ctx context.Context, c *Caller, name []byte)
 }
 
 func (t replicatedTokens) Reauthorize(ctx context.Context, c *Caller) error {
-	if c.tokens() != nil {
+	if c.identified() {
 		if err := t.backend.confirmTokens(ctx, c); err != nil {
 			return err
 		}
@@ -55,11 +53,11 @@ func (t replicatedTokens) Reauthorize(ctx context.Context, c *Caller) error {
 }
 
 func (t replicatedTokens) Recheck(c *Caller) error {
-	if c.tokens() == nil { // the request needs no token
+	if !c.identified() { // the request needs no token
 		return nil
 	}
-	tokens, _ := t.backend.node.ACL()
-	return c.renew(tokens, t.backend.node.ClusterTime())
+	_, err := Tokens(t.backend, c)
+	return err
 }
 
 func (t replicatedTokens) KnownName(c *Caller) string {
@@ -82,20 +80,27 @@ func (t replicatedTokens) Supervise(ctx context.Context, l *LongRequests) {
 // renew checks the required permission again if tokens or policies have changed, or if the token
 // or the sign-in can expire.
 func (a *access) renew(tokens *acl.State, now int64) error {
-	if a.tokens() == tokens && a.signIn == 0 && (a.who.Token == nil || a.who.Token.Expires == 0) {
+	if a.revision == tokens.Revision() && a.signIn == 0 && (a.who.Token == nil || a.who.Token.Expires == 0) {
 		return nil
 	}
 	who, err := tokens.Renew(a.who, now)
 	if err != nil || (a.signIn != 0 && !who.Token.Accepts(a.signIn, time.Now())) {
 		return apierror.ErrUnknownToken
 	}
-	a.credential, a.who = tokens, who
+	a.revision, a.who = tokens.Revision(), who
 	return a.required.Check(who)
 }
 
-// Tokens returns the tokens and policies from which the caller's identity comes; nil if the request
-// needs no token.
-func Tokens(c *Caller) *acl.State { return c.tokens() }
+// Identified reports whether the request depends on a token, or on the policy for requests without
+// one.
+func Identified(c *Caller) bool { return c.identified() }
+
+// Tokens returns this node's tokens and policies, after it has checked the caller against them. The
+// caller must be Identified.
+func Tokens(b *Backend, c *Caller) (*acl.State, error) {
+	tokens, _ := b.node.ACL()
+	return tokens, c.renew(tokens, b.node.ClusterTime())
+}
 
 // NewestTokens returns the tokens with every acknowledged change, for an operation whose caller has
 // no token yet. It releases the request's worker slot, so the operation may then wait for other
@@ -152,7 +157,7 @@ func Identify(ctx context.Context, b *Backend, c *Caller, secret string) error {
 // sign-in.
 func Authenticate(b *Backend, c *Caller, secret string) (err error) {
 	tokens, _ := b.node.ACL()
-	c.credential = tokens
+	c.revision = tokens.Revision()
 	c.who, c.signIn, err = b.findIdentity(tokens, c, secret)
 	if err != nil {
 		return apierror.ErrUnknownToken
@@ -192,7 +197,7 @@ func (b *Backend) confirmTokens(ctx context.Context, c *Caller) error {
 // RequireToken is Require for a permission that needs a token even while tokens are off. It
 // identifies the caller if the route has not.
 func RequireToken(ctx context.Context, b *Backend, c *Caller, p permission.Permission) error {
-	if c.tokens() == nil {
+	if !c.identified() {
 		if err := b.confirmTokens(ctx, c); err != nil {
 			return err
 		}
@@ -205,7 +210,7 @@ func RequireToken(ctx context.Context, b *Backend, c *Caller, p permission.Permi
 
 // RequireCurrentToken is for a request to a local route that must not rely on old tokens.
 func RequireCurrentToken(ctx context.Context, b *Backend, c *Caller) error {
-	if c.tokens() != nil && b.stateAge() >= maxStateAge {
+	if c.identified() && b.stateAge() >= maxStateAge {
 		if err := b.askLeader(ctx, b.cfg.ReadTimeout); err != nil {
 			return err
 		}

@@ -16,9 +16,13 @@ func (t *Tokens) Self(ctx context.Context, c *request.Caller) (wire.Self, error)
 	if err := request.RequireToken(ctx, t.backend, c, permission.AnyToken); err != nil {
 		return wire.Self{}, err
 	}
+	state, err := request.Tokens(t.backend, c)
+	if err != nil {
+		return wire.Self{}, err
+	}
 	self := wire.Self{Token: t.describe(c.Identity().Token), Rules: map[string]wire.Rules{}}
 	for _, name := range self.Policies {
-		if p := request.Tokens(c).Policy(name); p != nil {
+		if p := state.Policy(name); p != nil {
 			self.Rules[name] = describeRules(p.Rules)
 		}
 	}
@@ -35,16 +39,20 @@ func (t *Tokens) Check(ctx context.Context, c *request.Caller, in wire.AccessChe
 	if err != nil {
 		return wire.AccessDecision{}, err
 	}
-	who, state := c.Identity(), request.Tokens(c)
+	state, err := request.Tokens(t.backend, c)
+	if err != nil {
+		return wire.AccessDecision{}, err
+	}
+	who := c.Identity()
 	if in.Token != "" && in.Token != who.Token.ID {
 		state, err = t.newest(ctx, c, acl.Read)
 		if err != nil {
 			return wire.AccessDecision{}, err
 		}
-		if state.Tokens[in.Token] == nil {
+		who = state.Of(in.Token)
+		if who == nil {
 			return wire.AccessDecision{}, apierror.NoToken(in.Token)
 		}
-		who = state.Of(state.Tokens[in.Token])
 	}
 	return wire.AccessDecision{
 		Allowed: p.MetBy(who),
@@ -83,13 +91,17 @@ func (t *Tokens) Access(ctx context.Context, c *request.Caller) (wire.Access, er
 	if err := request.RequireToken(ctx, t.backend, c, permission.Open); err != nil {
 		return wire.Access{}, err
 	}
+	state, err := request.Tokens(t.backend, c)
+	if err != nil {
+		return wire.Access{}, err
+	}
 	out := wire.Access{Enabled: true, Token: c.Identity().ID(), Name: c.Name(), Rules: []wire.Rules{}}
 	policies := []string{acl.Anonymous}
 	if token := c.Identity().Token; token != nil {
 		policies, out.ExpiresIn = token.Policies, t.describe(token).ExpiresIn
 	}
 	for _, name := range policies {
-		if p := request.Tokens(c).Policy(name); p != nil {
+		if p := state.Policy(name); p != nil {
 			out.Rules = append(out.Rules, describeRules(p.Rules))
 		}
 	}

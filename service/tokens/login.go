@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -36,7 +35,7 @@ func (t *Tokens) Login(ctx context.Context, c *request.Caller, in wire.LoginRequ
 	if err != nil {
 		return wire.Token{}, err
 	}
-	rule := state.LoginRules[in.Rule]
+	rule := state.LoginRule(in.Rule)
 	if rule == nil {
 		return wire.Token{}, apierror.New("unauthenticated", "there is no login rule %s", in.Rule)
 	}
@@ -176,10 +175,10 @@ func (t *Tokens) LoginRule(ctx context.Context, c *request.Caller, name string) 
 	if err := cmp.Or(err, apierror.CheckName("rule name", name)); err != nil {
 		return wire.NamedLoginRule{}, err
 	}
-	if state.LoginRules[name] == nil {
+	if state.LoginRule(name) == nil {
 		return wire.NamedLoginRule{}, apierror.NoLoginRule(name)
 	}
-	return describeLoginRule(state.LoginRules[name]), nil
+	return describeLoginRule(state.LoginRule(name)), nil
 }
 
 // LoginRules returns all login rules, sorted by name. It needs acl: read.
@@ -189,8 +188,8 @@ func (t *Tokens) LoginRules(ctx context.Context, c *request.Caller) ([]wire.Name
 		return nil, err
 	}
 	var list []wire.NamedLoginRule
-	for _, name := range slices.Sorted(maps.Keys(state.LoginRules)) {
-		list = append(list, describeLoginRule(state.LoginRules[name]))
+	for rule := range state.LoginRules() {
+		list = append(list, describeLoginRule(rule))
 	}
 	return list, nil
 }

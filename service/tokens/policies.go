@@ -4,8 +4,6 @@ import (
 	"context"
 	"encoding/json/v2"
 	"fmt"
-	"maps"
-	"slices"
 
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/fsm/command"
@@ -20,9 +18,9 @@ func (t *Tokens) Policies(ctx context.Context, c *request.Caller) ([]wire.Policy
 	if err != nil {
 		return nil, err
 	}
-	var list []wire.Policy
-	for _, name := range append([]string{acl.Management, acl.ReadOnly}, slices.Sorted(maps.Keys(state.Policies))...) {
-		list = append(list, describePolicy(state.Policy(name)))
+	list := []wire.Policy{describePolicy(state.Policy(acl.Management)), describePolicy(state.Policy(acl.ReadOnly))}
+	for p := range state.Policies() {
+		list = append(list, describePolicy(p))
 	}
 	return list, nil
 }

@@ -11,9 +11,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
-	"maps"
 	"os"
-	"slices"
 	"time"
 
 	"github.com/neogan74/konsul/client/wire"
@@ -236,10 +234,10 @@ func (t *Tokens) find(ctx context.Context, c *request.Caller, level acl.Level, i
 	if err != nil {
 		return wire.Token{}, err
 	}
-	if state.Tokens[id] == nil {
+	if state.Token(id) == nil {
 		return wire.Token{}, apierror.NoToken(id)
 	}
-	return t.describe(state.Tokens[id]), nil
+	return t.describe(state.Token(id)), nil
 }
 
 // List returns all tokens, sorted by id and without secrets. It needs acl: read.
@@ -249,8 +247,8 @@ func (t *Tokens) List(ctx context.Context, c *request.Caller) ([]wire.Token, err
 		return nil, err
 	}
 	var list []wire.Token
-	for _, id := range slices.Sorted(maps.Keys(state.Tokens)) {
-		list = append(list, t.describe(state.Tokens[id]))
+	for token := range state.Tokens() {
+		list = append(list, t.describe(token))
 	}
 	return list, nil
 }
@@ -303,7 +301,7 @@ func (t *Tokens) newest(ctx context.Context, c *request.Caller, level acl.Level)
 		return nil, err
 	}
 	v.Close()
-	return request.Tokens(c), nil // Read has renewed them
+	return request.Tokens(t.backend, c)
 }
 
 func (t *Tokens) describe(token *acl.Token) wire.Token {

@@ -142,7 +142,9 @@ func BenchmarkPutWithToken(b *testing.B) {
 
 func BenchmarkAuthenticate(b *testing.B) {
 	secret, hash := acl.NewSecret()
-	tokens := acl.NewState(acl.Records{Tokens: map[string]*acl.Token{"a": {ID: "a", Hash: hash}}})
+	edit := acl.NewEditor()
+	edit.SetToken(&acl.Token{ID: "a", Hash: hash})
+	tokens := edit.State()
 	b.ReportAllocs()
 	for b.Loop() {
 		if _, err := tokens.Authenticate(secret, 0); err != nil {

@@ -343,12 +343,12 @@ func TestReadOnlyTakesNothingAway(t *testing.T) {
 }
 
 func stateOf(policies []*Policy, tokens []*Token) *State {
-	r := Records{Policies: map[string]*Policy{}, Tokens: map[string]*Token{}}
+	edit := NewEditor()
 	for _, p := range policies {
-		r.Policies[p.Name] = p
+		edit.SetPolicy(p)
 	}
 	for _, t := range tokens {
-		r.Tokens[t.ID] = t
+		edit.SetToken(t)
 	}
-	return NewState(r)
+	return edit.State()
 }

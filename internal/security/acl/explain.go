@@ -23,7 +23,7 @@ func (s *State) Explain(policies []string, r Resource, name string) string {
 	for _, candidate := range slices.SortedFunc(maps.Values(winners), byText) {
 		at := candidate.pattern()
 		switch {
-		case !r.Named() && found && candidate.level < best.level: // see ruleSet.lowest
+		case !r.Named() && found && candidate.level < best.level: // see combine
 			best = candidate
 		case r.Named() && at.matches(name) && (!found || at.narrower(best.pattern())):
 			best = candidate

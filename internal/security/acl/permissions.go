@@ -6,26 +6,24 @@ import (
 	"encoding/hex"
 	"slices"
 	"strconv"
-	"strings"
+	"sync"
 
 	"github.com/neogan74/konsul/internal/persistence/keys"
 )
 
 // Permissions are the rules of all policies of a token, prepared for decisions. They never change.
 // The zero value allows nothing.
+//
+// Each decision asks all policies. Merging them beforehand would give each token that has a policy
+// of its own a copy of the large policies that it shares with others.
 type Permissions struct {
-	names      [Hosts + 1][]span
+	policies   []*compiled
 	plain      [resources]Level
 	hidesNodes bool
-	digest     string
-}
 
-// span is the level of all names from one on up to the next span. The spans of a resource are
-// ordered, and the first one begins with the empty name. A rule covers a contiguous range of names,
-// so a decision is a binary search, whatever the rules are.
-type span struct {
-	from  string
-	level Level
+	summed sync.Once
+	sum    Sum
+	digest string
 }
 
 // Combine joins the rules of several policies. The most specific rule decides, whichever policy it
@@ -33,131 +31,119 @@ type span struct {
 // same name "deny" wins, then the highest level. Names of services that differ only in case are the
 // same name, also within one policy.
 func Combine(policies ...Rules) *Permissions {
-	p := new(Permissions)
-	for r := range resources {
-		all := make(ruleSet)
-		for _, rules := range policies {
-			all.add(rules.deciding(r))
-		}
-		if r.Named() {
-			p.names[r] = all.spans()
-		} else {
-			p.plain[r] = all.lowest()
-		}
+	all := make([]*compiled, len(policies))
+	for i, rules := range policies {
+		all[i] = compile(rules)
 	}
-	byNode := slices.ContainsFunc(policies, func(r Rules) bool { return len(r.Nodes) > 0 })
+	return combine(all)
+}
+
+// combine gives a resource without names the lowest level of all names, because rules for single
+// nodes also count for Checks and Sessions.
+func combine(policies []*compiled) *Permissions {
+	p := &Permissions{policies: policies}
+	for r := Hosts + 1; r < resources; r++ {
+		p.plain[r], _ = p.Below(r, nil)
+	}
+	byNode := slices.ContainsFunc(policies, func(c *compiled) bool { return c.hasNodeRules })
 	p.hidesNodes = byNode && !p.Allows(Checks, Read)
-	p.digest = p.computeDigest()
 	return p
 }
 
-// Digest returns a short text that differs between permissions that are not Equal. It is the same
-// on every node.
-func (p *Permissions) Digest() string { return p.digest }
+// walk visits the level of a folded name, and then each later name at which a span of a policy
+// begins, until visit returns false. The first call of visit gets the empty name.
+func (p *Permissions) walk(r Resource, start []byte, visit func(name string, level Level) bool) {
+	rests := make([][]span, 0, 8) // on the stack
+	for _, c := range p.policies {
+		if len(c.spans[r]) > 0 {
+			rests = append(rests, spansFrom(c.spans[r], start))
+		}
+	}
+	for name := ""; ; {
+		var v verdict
+		next := ""
+		for i, rest := range rests {
+			if len(rest) > 1 && rest[1].from == name {
+				rest = rest[1:]
+				rests[i] = rest
+			}
+			v = v.with(rest[0].verdict)
+			if len(rest) > 1 && (next == "" || rest[1].from < next) {
+				next = rest[1].from
+			}
+		}
+		if !visit(name, v.level) || next == "" {
+			return
+		}
+		name = next
+	}
+}
 
-func (p *Permissions) computeDigest() string {
-	text := strconv.AppendBool(nil, p.hidesNodes)
+// walkBelow visits the levels of the names that begin with prefix, until visit returns false.
+func (p *Permissions) walkBelow(r Resource, prefix []byte, visit func(Level) bool) {
+	prefix = folded(r, prefix)
+	p.walk(r, prefix, func(name string, level Level) bool {
+		inside := name == "" || (len(name) >= len(prefix) && name[:len(prefix)] == string(prefix))
+		return inside && visit(level)
+	})
+}
+
+// walkChanges visits the empty name, and each name whose level differs from that of the names just
+// before it.
+func (p *Permissions) walkChanges(r Resource, visit func(name string, level Level)) {
+	var last Level
+	p.walk(r, nil, func(name string, level Level) bool {
+		if name == "" || level != last {
+			visit(name, level)
+		}
+		last = level
+		return true
+	})
+}
+
+// Sum identifies what permissions allow, whichever policies they come from.
+type Sum [sha256.Size]byte
+
+// Sum returns the same value for permissions that allow the same. Its first call reads all rules.
+func (p *Permissions) Sum() Sum {
+	p.summed.Do(p.computeSum)
+	return p.sum
+}
+
+// Digest returns the start of Sum as a text. Clients compare those of different nodes, so it must
+// be the same in every version.
+func (p *Permissions) Digest() string {
+	p.summed.Do(p.computeSum)
+	return p.digest
+}
+
+func (p *Permissions) computeSum() {
+	const piece = 512
+	hash := sha256.New()
+	text := strconv.AppendBool(make([]byte, 0, 2*piece), p.hidesNodes)
 	for _, level := range p.plain {
 		text = append(text, byte(level))
 	}
-	for _, spans := range p.names {
-		text = binary.AppendUvarint(text, uint64(len(spans)))
-		for _, s := range spans {
-			text = binary.AppendUvarint(text, uint64(len(s.from)))
-			text = append(text, s.from...)
-			text = append(text, byte(s.level))
-		}
+	for r := range Hosts + 1 {
+		var changes uint64
+		p.walkChanges(r, func(string, Level) { changes++ })
+		text = binary.AppendUvarint(text, changes)
+		p.walkChanges(r, func(name string, level Level) {
+			text = binary.AppendUvarint(text, uint64(len(name)))
+			text = append(append(text, name...), byte(level))
+			if len(text) > piece {
+				hash.Write(text)
+				text = text[:0]
+			}
+		})
 	}
-	sum := sha256.Sum256(text)
-	return hex.EncodeToString(sum[:8])
-}
-
-// ruleSet has the rules of all policies for one resource. A rule without a name has the pattern
-// that matches everything.
-type ruleSet map[pattern]Level
-
-var everything = pattern{prefix: true}
-
-func (all ruleSet) add(rules []rule) {
-	for _, r := range rules {
-		at := r.pattern()
-		if have, ok := all[at]; ok {
-			r.level = r.level.merge(have)
-		}
-		all[at] = r.level
-	}
-}
-
-// lowest returns the level that the rules give to all names.
-func (all ruleSet) lowest() Level {
-	lowest := all[everything]
-	for _, level := range all {
-		lowest = min(lowest, level)
-	}
-	return lowest
-}
-
-// spans converts the rules to ranges of names. For example, read on "a/" and write on "a/b/" give
-// deny from "", read from "a/", write from "a/b/", read from "a/b0", and deny from "a0".
-//
-// The level can change only where a pattern begins or ends. spans visits these names in order. open
-// is a stack of the prefixes that match the current name, with the longest one on top.
-func (all ruleSet) spans() (spans []span) {
-	changes := []string{""}
-	for at := range all {
-		changes = append(changes, at.name, at.next())
-	}
-	slices.Sort(changes)
-	var open []string
-	for _, name := range slices.Compact(changes) {
-		for len(open) > 0 && !strings.HasPrefix(name, open[len(open)-1]) {
-			open = open[:len(open)-1]
-		}
-		if _, ok := all[pattern{name, true}]; ok {
-			open = append(open, name)
-		}
-		level, exact := all[pattern{name, false}]
-		if !exact && len(open) > 0 {
-			level = all[pattern{open[len(open)-1], true}]
-		}
-		if len(spans) == 0 || spans[len(spans)-1].level != level {
-			spans = append(spans, span{name, level})
-		}
-	}
-	return spans
-}
-
-// next returns the first name after the names that the pattern matches. If there is none, it
-// returns the empty name, which changes nothing.
-func (p pattern) next() string {
-	if !p.prefix {
-		return p.name + "\x00"
-	}
-	for i, b := range slices.Backward([]byte(p.name)) {
-		if b < 0xff {
-			return p.name[:i] + string([]byte{b + 1})
-		}
-	}
-	return ""
-}
-
-// through returns how many spans begin at or before a name.
-func through(spans []span, name []byte) int {
-	low, high := 0, len(spans)
-	for low < high {
-		if mid := (low + high) / 2; spans[mid].from <= string(name) {
-			low = mid + 1
-		} else {
-			high = mid
-		}
-	}
-	return low
+	hash.Write(text)
+	p.sum = Sum(hash.Sum(nil))
+	p.digest = hex.EncodeToString(p.sum[:8])
 }
 
 // Equal reports whether p and q allow the same.
-func (p *Permissions) Equal(q *Permissions) bool {
-	return p.plain == q.plain && p.hidesNodes == q.hidesNodes && slices.EqualFunc(p.names[:], q.names[:], slices.Equal)
-}
+func (p *Permissions) Equal(q *Permissions) bool { return p == q || p.Sum() == q.Sum() }
 
 // KeepsLevels reports whether p allows all that q does on the resources without names.
 func (p *Permissions) KeepsLevels(q *Permissions) bool {
@@ -195,50 +181,55 @@ func folded(r Resource, name []byte) []byte {
 // AllowsName reports whether want is allowed on one key or service. It allocates nothing for a key
 // or for a name in lower-case ASCII.
 func (p *Permissions) AllowsName(r Resource, name []byte, want Level) bool {
-	n := through(p.names[r], folded(r, name))
-	return n > 0 && p.names[r][n-1].level >= want
+	name = folded(r, name)
+	var v verdict
+	for _, c := range p.policies {
+		if len(c.spans[r]) > 0 {
+			v = v.with(spansFrom(c.spans[r], name)[0].verdict)
+		}
+	}
+	return v.level >= want
 }
 
 // Below returns the lowest and the highest level of the names that begin with prefix, whether they
 // exist or not.
 func (p *Permissions) Below(r Resource, prefix []byte) (lowest, highest Level) {
-	spans, prefix := p.names[r], folded(r, prefix)
-	n := through(spans, prefix)
-	if n == 0 {
-		return Deny, Deny
-	}
-	lowest, highest = spans[n-1].level, spans[n-1].level
-	for _, s := range spans[n:] {
-		if !strings.HasPrefix(s.from, string(prefix)) {
-			break
-		}
-		lowest, highest = min(lowest, s.level), max(highest, s.level)
-	}
+	lowest = Write
+	p.walkBelow(r, prefix, func(level Level) bool {
+		lowest, highest = min(lowest, level), max(highest, level)
+		return lowest > Deny || highest < Write
+	})
 	return lowest, highest
 }
 
 // AllowsBelow reports whether want is allowed on every name that begins with prefix, whether it
 // exists or not.
-func (p *Permissions) AllowsBelow(r Resource, prefix []byte, want Level) bool {
-	lowest, _ := p.Below(r, prefix)
-	return lowest >= want
+func (p *Permissions) AllowsBelow(r Resource, prefix []byte, want Level) (all bool) {
+	p.walkBelow(r, prefix, func(level Level) bool {
+		all = level >= want
+		return all
+	})
+	return all
 }
 
 // AllowsAny reports whether want is allowed on some name that begins with prefix, whether it exists
 // or not.
-func (p *Permissions) AllowsAny(r Resource, prefix []byte, want Level) bool {
-	_, highest := p.Below(r, prefix)
-	return highest >= want
+func (p *Permissions) AllowsAny(r Resource, prefix []byte, want Level) (found bool) {
+	p.walkBelow(r, prefix, func(level Level) bool {
+		found = level >= want
+		return !found
+	})
+	return found
 }
 
 // NextAllowed returns the first name after a denied one on which want is allowed; ok is false if
 // there is none. A scan continues there, so that it does not read denied names.
-func (p *Permissions) NextAllowed(r Resource, denied []byte, want Level) (name string, ok bool) {
-	spans := p.names[r]
-	for _, s := range spans[through(spans, folded(r, denied)):] {
-		if s.level >= want {
-			return s.from, true
+func (p *Permissions) NextAllowed(r Resource, denied []byte, want Level) (next string, ok bool) {
+	p.walk(r, folded(r, denied), func(name string, level Level) bool {
+		if name != "" && level >= want {
+			next, ok = name, true
 		}
-	}
-	return "", false
+		return !ok
+	})
+	return next, ok
 }

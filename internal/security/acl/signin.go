@@ -100,7 +100,7 @@ func (s *State) OpenSignIn(text string, local *LocalKeys, clusterTime int64, now
 	if !found || idErr != nil || err != nil || len(sealed) != timeLen+ed25519.SignatureSize {
 		return nil, 0, ErrSignInEnded
 	}
-	t := s.Tokens[string(id)]
+	t := s.Token(string(id))
 	if t == nil {
 		return nil, 0, ErrUnknown
 	}

@@ -11,7 +11,7 @@ import (
 )
 
 func open(t *Token, sealed string, now time.Time) (SignIn, error) {
-	_, s, err := NewState(Records{Tokens: map[string]*Token{t.ID: t}}).OpenSignIn(sealed, new(LocalKeys), 0, now)
+	_, s, err := stateOf(nil, []*Token{t}).OpenSignIn(sealed, new(LocalKeys), 0, now)
 	return s, err
 }
 
@@ -96,14 +96,14 @@ func TestASignInDoesNotContainTheSecret(t *testing.T) {
 func TestALocalKeyLastsAsLongAsItsToken(t *testing.T) {
 	secret, hash := NewSecret()
 	token, now := &Token{ID: "t", Hash: hash}, time.Now()
-	state, sealed := NewState(Records{Tokens: map[string]*Token{"t": token}}), token.SealSignIn(secret, now)
+	state, sealed := stateOf(nil, []*Token{token}), token.SealSignIn(secret, now)
 	var local LocalKeys
 	local.Add(state, secret)
 	local.Add(state, "other")
 	_, _, err := state.OpenSignIn(sealed, &local, 0, now)
 	require.NoError(t, err)
 
-	local.Add(NewState(Records{}), "other")
+	local.Add(stateOf(nil, nil), "other")
 	_, _, err = state.OpenSignIn(sealed, &local, 0, now)
 	require.ErrorIs(t, err, ErrNoSignInKey)
 }

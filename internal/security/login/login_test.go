@@ -277,23 +277,31 @@ func TestALoopReplacesItsOwnTokens(t *testing.T) {
 			room - 1,
 		},
 	} {
-		tokens := map[string]*acl.Token{"healthy": {ID: "healthy", Name: "a/shop", ClaimsHash: 1, JWTHash: 1}}
-		for i := range acl.MaxTokens - 2*room {
-			tokens[fmt.Sprint("hand", i)] = &acl.Token{Name: "hand"}
+		edit := acl.NewEditor()
+		add := func(token acl.Token) {
+			_, token.Hash = acl.NewSecret()
+			edit.SetToken(&token)
 		}
-		others := len(tokens)
+		add(acl.Token{ID: "healthy", Name: "a/shop", ClaimsHash: 1, JWTHash: 1})
+		for i := range acl.MaxTokens - 2*room {
+			add(acl.Token{ID: fmt.Sprint("hand", i), Name: "hand"})
+		}
+		tokens := edit.State()
+		others := tokens.TokenCount()
 		for i := range uint64(c.want + 20) {
 			next := c.next(10 + i)
 			next.ID, next.CreateIndex = fmt.Sprint(i), 1+i
+			edit = tokens.Edit()
 			if int(i) > c.want+5 { // the earlier logins were concurrent, and have exceeded the limit
-				for _, id := range Replaced(&acl.State{Records: acl.Records{Tokens: tokens}}, &next) {
-					delete(tokens, id)
+				for _, id := range Replaced(tokens, &next) {
+					edit.DeleteToken(id)
 				}
 			}
-			tokens[next.ID] = &next
+			add(next)
+			tokens = edit.State()
 		}
-		require.Equal(t, c.want, len(tokens)-others, name)
-		require.NotNil(t, tokens["healthy"], name)
-		require.Nil(t, tokens["19"], "%s: the oldest go first", name)
+		require.Equal(t, c.want, tokens.TokenCount()-others, name)
+		require.NotNil(t, tokens.Token("healthy"), name)
+		require.Nil(t, tokens.Token("19"), "%s: the oldest go first", name)
 	}
 }

@@ -25,39 +25,31 @@ const (
 // All logins together get half of the room that hand-made tokens leave, so that an operator can
 // always create a token.
 func Replaced(state *acl.State, next *acl.Token) (ids []string) {
-	var logins []*acl.Token
-	for _, t := range state.Tokens {
-		if acl.LoginRuleOf(t.Name) != "" {
-			logins = append(logins, t)
-		}
-	}
-	handMade := len(state.Tokens) - len(logins)
+	handMade := state.TokenCount() - state.LoginCount()
 	room := (acl.MaxTokens - handMade) / 2
 	for range acl.MaxReplaced {
-		group := fullGroup(logins, next, room)
+		group := fullGroup(state, next, room, ids)
 		if len(group) == 0 {
 			break
 		}
-		old := leastNeeded(group)
-		ids = append(ids, old.ID)
-		logins = filter(logins, func(t *acl.Token) bool { return t != old })
+		ids = append(ids, leastNeeded(group).ID)
 	}
 	return ids
 }
 
-// fullGroup returns the tokens of the narrowest limit that next would exceed; nil if there is none.
-func fullGroup(logins []*acl.Token, next *acl.Token, room int) []*acl.Token {
-	sameClaims := filter(logins, func(t *acl.Token) bool {
-		return t.ClaimsHash == next.ClaimsHash && t.Name == next.Name
-	})
+// fullGroup returns the tokens of the narrowest limit that next would exceed, even without the
+// tokens that it replaces already; nil if there is none.
+func fullGroup(state *acl.State, next *acl.Token, room int, replaced []string) []*acl.Token {
+	stays := func(t *acl.Token) bool { return acl.LoginRuleOf(t.Name) != "" && !slices.Contains(replaced, t.ID) }
+	sameClaims := filter(slices.Collect(state.TokensLike(next)), stays)
 	sameJWT := filter(sameClaims, func(t *acl.Token) bool { return t.JWTHash == next.JWTHash })
 	switch {
 	case len(sameJWT) >= maxPerJWT:
 		return sameJWT
 	case len(sameClaims) >= maxPerClaims:
 		return sameClaims
-	case len(logins) >= room:
-		return logins
+	case state.LoginCount()-len(replaced) >= room:
+		return filter(slices.Collect(state.Tokens()), stays)
 	}
 	return nil
 }

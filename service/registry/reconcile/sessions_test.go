@@ -22,14 +22,14 @@ func own(t *testing.T, n *raftstoretest.Node, id, name string) {
 	hash := sha256.Sum256([]byte(id))
 	token := &command.Acl{Step: command.Acl_CREATE_TOKEN, Id: id, Name: name, Sha256: hash[:], Ttl: int64(time.Minute)}
 	state, _ := n.Store.FSM().ACL()
-	if rule := state.LoginRules[acl.LoginRuleOf(name)]; rule != nil {
+	if rule := state.LoginRule(acl.LoginRuleOf(name)); rule != nil {
 		token.Step, token.RuleIndex = command.Acl_LOGIN, rule.ModifyIndex
 	}
 	apply(t, n, token)
 	state, _ = n.Store.FSM().ACL()
 	_, err := n.Store.Apply(t.Context(), raftstore.Proposal{
 		Command: &command.SessionCreate{Id: id},
-		By:      state.Of(state.Tokens[id]),
+		By:      state.Of(id),
 	})
 	require.NoError(t, err)
 	hold(t, n, id)
