@@ -21,6 +21,7 @@ import (
 
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/client/wire/kvproto"
+	"github.com/neogan74/konsul/internal/bounded"
 	"github.com/neogan74/konsul/internal/postmethod"
 )
 
@@ -396,14 +397,7 @@ func (c *Caller) readBody(r io.Reader) ([]byte, error) {
 	if c.maxResponse <= 0 {
 		return io.ReadAll(r)
 	}
-	body, err := io.ReadAll(io.LimitReader(r, c.maxResponse))
-	if err != nil {
-		return body, err
-	}
-	if more, _ := io.CopyN(io.Discard, r, 1); more > 0 {
-		return nil, fmt.Errorf("it has more than %d bytes", c.maxResponse)
-	}
-	return body, nil
+	return bounded.ReadAll(r, c.maxResponse)
 }
 
 // transportError returns the error of an attempt without a complete response. ctx is the context of

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/neogan74/konsul/internal/bounded"
 	"github.com/neogan74/konsul/internal/clock/sleep"
 )
 
@@ -93,7 +94,7 @@ func (f *TokenFile) Read() (string, error) {
 	if f.path == "" || (last != "" && !IsRegularFile(f.path)) {
 		return last, nil
 	}
-	text, err := os.ReadFile(f.path)
+	text, err := bounded.ReadFile(f.path, bounded.Secret)
 	secret := strings.TrimSpace(string(text))
 	if err == nil && secret != "" && !strings.ContainsAny(secret, "\r\n") {
 		f.secret.Store(&secret)

@@ -16,6 +16,7 @@ import (
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/client/clientenv"
 	"github.com/neogan74/konsul/cmd/konsul/internal/cli"
+	"github.com/neogan74/konsul/internal/bounded"
 	"github.com/neogan74/konsul/internal/localapi"
 )
 
@@ -138,7 +139,7 @@ func (h healthTarget) find() (localapi.Endpoint, error) {
 	}
 	file := os.Getenv("KONSUL_CONFIG")
 	// The user has not named the default file, so it is no error if only root can read it.
-	if _, err := os.ReadFile(h.defaultFile); err == nil {
+	if _, err := bounded.ReadFile(h.defaultFile, bounded.Document); err == nil {
 		file = cmp.Or(file, h.defaultFile)
 	}
 	return configuredEndpoint(file)
@@ -154,8 +155,10 @@ func ownTLS(certFile, keyFile string) *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS12, InsecureSkipVerify: true,
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
-			pair, err := tls.LoadX509KeyPair(certFile, keyFile)
-			return &pair, err
+			cert, certErr := bounded.ReadFile(certFile, bounded.PEM)
+			key, keyErr := bounded.ReadFile(keyFile, bounded.PEM)
+			pair, err := tls.X509KeyPair(cert, key)
+			return &pair, cmp.Or(certErr, keyErr, err)
 		},
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -14,6 +13,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/consul/internal/conffile"
+	"github.com/neogan74/konsul/internal/bounded"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/spelling"
 	"github.com/neogan74/konsul/service/convert"
@@ -118,13 +118,8 @@ func readDefinitionFile(name string) ([]byte, error) {
 	case !info.Mode().IsRegular(): // opening a pipe would block
 		return nil, fmt.Errorf("%s: not a regular file", name)
 	}
-	f, err := os.Open(name)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { _ = f.Close() }()
-	src, err := io.ReadAll(io.LimitReader(f, maxDefinitionFile+1))
-	if len(src) > maxDefinitionFile {
+	src, err := bounded.ReadFile(name, maxDefinitionFile)
+	if errors.As(err, new(*bounded.TooLargeError)) {
 		return nil, fmt.Errorf("%s: the file has more than %d bytes; split it", name, maxDefinitionFile)
 	}
 	return src, err

@@ -3,10 +3,13 @@ package outbound
 import (
 	"context"
 	"crypto/tls"
+	"errors"
 	"io"
 	"net"
 	"net/http"
 	"net/http/httptrace"
+
+	"github.com/neogan74/konsul/internal/bounded"
 )
 
 // maxHeader bounds the header of a response, in bytes. The default of net/http is 10 MiB.
@@ -56,8 +59,8 @@ func endHandshake(got httptrace.GotConnInfo) {
 
 // ReadAll reads r to its end. It returns ErrTooMuch if r has more than limit bytes.
 func ReadAll(r io.Reader, limit int64) ([]byte, error) {
-	b, err := io.ReadAll(io.LimitReader(r, limit+1))
-	if int64(len(b)) > limit {
+	b, err := bounded.ReadAll(r, limit)
+	if _, ok := errors.AsType[*bounded.TooLargeError](err); ok {
 		return nil, tooMuch(limit)
 	}
 	return b, err

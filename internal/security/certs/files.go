@@ -7,7 +7,6 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/neogan74/konsul/internal/bounded"
 	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/internal/security/pemfile"
 	"github.com/neogan74/konsul/internal/security/secretfile"
@@ -154,7 +154,7 @@ func (f *Files) read() (contents [3][]byte, err error) {
 		if path == "" {
 			continue
 		}
-		contents[i], err = os.ReadFile(path)
+		contents[i], err = bounded.ReadFile(path, bounded.PEM)
 		if err != nil {
 			return [3][]byte{}, err
 		}

@@ -11,6 +11,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/neogan74/konsul/internal/bounded"
 )
 
 // keyFile writes a key file with the given lines.
@@ -53,7 +55,7 @@ func TestKeyFile(t *testing.T) {
 		"too short":    keyFile(t, short),
 		"repeated":     keyFile(t, a, a),
 		"too many":     keyFile(t, many...),
-		"huge":         keyFile(t, strings.Repeat("#\n", maxKeyFile)),
+		"huge":         keyFile(t, strings.Repeat("#\n", bounded.Secret)),
 		"missing":      filepath.Join(t.TempDir(), "none"),
 		"directory":    t.TempDir(),
 	} {

@@ -11,19 +11,17 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"strings"
+
+	"github.com/neogan74/konsul/internal/bounded"
 )
 
 // KeySize is the length of every key, in bytes.
 const KeySize = 32
 
-// maxKeys and maxKeyFile bound a key file: the current key and earlier ones.
-const (
-	maxKeys    = 16
-	maxKeyFile = 64 << 10
-)
+// maxKeys bounds a key file: the current key and earlier ones.
+const maxKeys = 16
 
 var (
 	// ErrBadKeyFile is wrapped by every error about the key file itself.
@@ -86,12 +84,9 @@ func readKeyFile(path string) (*Keys, error) {
 	case info.Mode().Perm()&0o022 != 0:
 		return nil, errors.New("other users can write to it: chmod 600, or 640 for a container")
 	}
-	text, err := io.ReadAll(io.LimitReader(f, maxKeyFile+1))
+	text, err := bounded.ReadAll(f, bounded.Secret)
 	if err != nil {
 		return nil, err
-	}
-	if len(text) > maxKeyFile {
-		return nil, fmt.Errorf("it is larger than %d bytes", maxKeyFile)
 	}
 	return parseKeys(text)
 }

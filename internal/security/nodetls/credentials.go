@@ -9,12 +9,12 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/neogan74/konsul/internal/bounded"
 	"github.com/neogan74/konsul/internal/clock/mono"
 	"github.com/neogan74/konsul/internal/outbound"
 	"github.com/neogan74/konsul/internal/security/encryption"
@@ -168,7 +168,7 @@ func (c Config) readFiles() (*material, error) {
 	var pem [3][]byte
 	hash := sha256.New()
 	for i, path := range []string{c.Cert, c.Key, c.CA} {
-		b, err := os.ReadFile(path)
+		b, err := bounded.ReadFile(path, bounded.PEM)
 		if err != nil {
 			return nil, fmt.Errorf("reading the node's certificates: %w", err)
 		}

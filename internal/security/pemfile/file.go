@@ -5,8 +5,9 @@ import (
 	"crypto/x509"
 	"encoding/pem"
 	"fmt"
-	"os"
 	"sync"
+
+	"github.com/neogan74/konsul/internal/bounded"
 )
 
 // FirstToExpire returns the certificate in text that expires first; nil if there is none.
@@ -40,7 +41,7 @@ type File struct {
 func (f *File) Read() (Content, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	text, err := os.ReadFile(f.Path)
+	text, err := bounded.ReadFile(f.Path, bounded.PEM)
 	if err != nil {
 		return f.last, err
 	}

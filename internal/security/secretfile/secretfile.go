@@ -8,6 +8,8 @@ import (
 	"io/fs"
 	"os"
 	"strings"
+
+	"github.com/neogan74/konsul/internal/bounded"
 )
 
 // Check returns an error if all users have access to a file, or if its group may change it. The
@@ -34,7 +36,7 @@ func ReadToken(path string) (string, error) {
 	if err := Check(path); err != nil {
 		return "", err
 	}
-	text, err := os.ReadFile(path)
+	text, err := bounded.ReadFile(path, bounded.Secret)
 	if err != nil {
 		return "", err
 	}
