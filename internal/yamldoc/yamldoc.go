@@ -1,5 +1,9 @@
 // Package yamldoc reads a text that must have at most one YAML document. Use it instead of
-// yaml.Unmarshal, which ignores everything after the first document, even a syntax error.
+// yaml.Unmarshal, which ignores everything after the first document, even a syntax error, has no
+// bound on its memory, and compares all pairs of keys in a mapping.
+//
+// It uses version 3 of the library. Version 4.0.0 queues all tokens of a list in brackets that
+// could be a key, which takes seven times the memory.
 package yamldoc
 
 import (
@@ -8,35 +12,52 @@ import (
 	"fmt"
 	"io"
 	"regexp"
+	"runtime/metrics"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/neogan74/konsul/internal/bounded"
 )
+
+// maxMemory bounds what the parser allocates for a large text, in bytes. It is enough for 500,000
+// elements in 8 MiB.
+const maxMemory = 256 << 20
 
 // ErrSecondDocument means that a text has more than one document that is not empty.
 var ErrSecondDocument = errors.New("a second document begins")
 
-var tagDirective = regexp.MustCompile(`(?m)^%TAG\s`)
+var (
+	errMemory = fmt.Errorf("it has too many elements or comments to parse in %d MiB of memory; divide it",
+		maxMemory>>20)
+	tagDirective = regexp.MustCompile(`(?m)^%TAG\s`)
+)
 
 // IsNull reports whether a node has no value. A map or a list has one, even with the tag !!null.
 func IsNull(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.ShortTag() == "!!null" }
 
 // Parse returns the root of the only document that is not empty; nil if there is none.
+//
+// A text can take 200 times its size in memory. For one above bounded.Document, Parse gives up when
+// the process has allocated maxMemory, so the process should do nothing else meanwhile.
 func Parse(text []byte) (*yaml.Node, error) {
 	// The library copies the prefix of a %TAG into each node, so a small file could take gigabytes.
 	if tagDirective.Match(text) {
 		return nil, errors.New("the directive %TAG is not supported; remove it")
 	}
-	decoder := yaml.NewDecoder(bytes.NewReader(text))
+	in := &meter{text: bytes.NewReader(text), start: allocated()}
+	decoder := yaml.NewDecoder(in)
 	var root *yaml.Node
 	for {
 		var doc yaml.Node
 		err := decoder.Decode(&doc)
 		switch {
+		case in.isExceeded:
+			return nil, errMemory
 		case errors.Is(err, io.EOF):
 			return root, nil
-		case err != nil:
-			return nil, errors.New(strings.TrimPrefix(err.Error(), "yaml: "))
+		case err != nil: // it can quote a name of any length
+			return nil, fmt.Errorf("%.200s", strings.TrimPrefix(err.Error(), "yaml: "))
 		case IsNull(doc.Content[0]): // templates often leave empty documents
 		case root != nil:
 			return nil, fmt.Errorf("line %d: %w", doc.Line, ErrSecondDocument)
@@ -46,41 +67,25 @@ func Parse(text []byte) (*yaml.Node, error) {
 	}
 }
 
-// ParseMap is Parse for a document that is a mapping. A repeated key is an error.
-func ParseMap(text []byte) (map[string]any, error) {
-	root, err := Parse(text)
-	if errors.Is(err, ErrSecondDocument) {
-		return nil, fmt.Errorf("%w; merge the documents into one", err)
-	}
-	if err != nil || root == nil {
-		return nil, err
-	}
-	err = keepText(root)
-	if err != nil {
-		return nil, err
-	}
-	var tree map[string]any
-	err = root.Decode(&tree)
-	return tree, err
+// meter stops the parser, which reads 512 bytes at a time. The library does not count its nodes,
+// and a count of separators would also refuse a document whose values are long texts in JSON.
+type meter struct {
+	text       *bytes.Reader
+	start      uint64
+	isExceeded bool
 }
 
-// keepText makes keys strings, and refuses custom tags. Otherwise the library would turn the key
-// 007 into 7, drop the key null with its value, and read "!env HOME" as "HOME".
-func keepText(n *yaml.Node) error {
-	if !strings.HasPrefix(n.ShortTag(), "!!") {
-		return fmt.Errorf("line %d: tags are not supported; "+
-			"put quotes around text that begins with an exclamation mark", n.Line)
+func (m *meter) Read(p []byte) (int, error) {
+	m.isExceeded = m.text.Size() > bounded.Document && allocated()-m.start > maxMemory
+	if m.isExceeded {
+		return 0, errMemory
 	}
-	for i, child := range n.Content {
-		isKey := n.Kind == yaml.MappingNode && i%2 == 0
-		isPlain := child.Kind == yaml.ScalarNode && child.Style == 0
-		if isKey && isPlain && child.Tag != "!!merge" {
-			child.Tag = "!!str"
-		}
-		err := keepText(child)
-		if err != nil {
-			return err
-		}
-	}
-	return nil
+	return m.text.Read(p)
+}
+
+// allocated returns the bytes that the process has allocated since its start.
+func allocated() uint64 {
+	samples := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}}
+	metrics.Read(samples)
+	return samples[0].Value.Uint64()
 }

@@ -2,7 +2,6 @@ package kvsource
 
 import (
 	"errors"
-	"io"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -12,6 +11,7 @@ import (
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/cmd/konsul/internal/kvdir"
 	"github.com/neogan74/konsul/internal/backup"
+	"github.com/neogan74/konsul/internal/bounded"
 )
 
 // directory reads a tree of files.
@@ -71,14 +71,14 @@ func (d directory) addFile(path, key string) error {
 		return err
 	}
 	defer file.Close()
-	value, err := io.ReadAll(io.LimitReader(file, client.MaxValueLen+1))
+	value, err := bounded.ReadAll(file, client.MaxValueLen)
 	switch {
-	case err != nil:
-		return err
 	case backup.HasMagic(value):
 		return errBackup
-	case len(value) > client.MaxValueLen:
+	case errors.As(err, new(*bounded.TooLargeError)):
 		return errLongValue
+	case err != nil:
+		return err
 	}
 	return d.add(key, value)
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/backup"
+	"github.com/neogan74/konsul/internal/bounded"
 	"github.com/neogan74/konsul/internal/yamldoc"
 )
 
@@ -25,15 +26,12 @@ const storeWhole = "to store the whole file as one value, run `konsul kv put KEY
 var errNoMap = errors.New("expected a map of names and values")
 
 func (r *reader) readDocument(in io.Reader) error {
-	text, err := io.ReadAll(io.LimitReader(in, wire.MaxApplyBytes+1))
-	if err != nil {
-		return err
-	}
+	text, err := bounded.ReadAll(in, wire.MaxApplyBytes)
 	if backup.HasMagic(text) {
 		return errBackup
 	}
-	if len(text) > wire.MaxApplyBytes {
-		return fmt.Errorf("it has more than %d bytes", wire.MaxApplyBytes)
+	if err != nil {
+		return err
 	}
 	root, err := parse(r.name, text)
 	switch {

@@ -13,6 +13,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/neogan74/konsul/internal/bounded"
 	"github.com/neogan74/konsul/internal/syntax"
 	"github.com/neogan74/konsul/internal/yamldoc"
 )
@@ -25,10 +26,11 @@ func parse(name string, text []byte) (*yaml.Node, error) {
 		return parseJSON(text)
 	}
 	root, err := yamldoc.Parse(text)
-	if err == nil || errors.Is(err, yamldoc.ErrSecondDocument) {
+	if err == nil || errors.Is(err, yamldoc.ErrSecondDocument) || len(text) > bounded.Document {
 		return root, err
 	}
 	// The parser's error often names the start of the enclosing block instead of the mistake.
+	// The search for the line parses the text many times, so a large one goes without it.
 	problem := syntax.YAML.Check(context.Background(), text)
 	if problem != nil && problem.Line > 0 {
 		return nil, fmt.Errorf("line %d: %.200s", problem.Line, problem.Reason)

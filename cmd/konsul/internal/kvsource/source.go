@@ -136,7 +136,7 @@ func (r *reader) add(key string, value []byte) error {
 	r.size += len(key) + len(value)
 	switch {
 	case exists:
-		return fmt.Errorf("the key %q is defined twice", key)
+		return fmt.Errorf("the key %.200q is defined twice", key)
 	case len(key) > client.MaxKeyLen:
 		return errLongKey
 	case len(value) > client.MaxValueLen:
