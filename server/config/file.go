@@ -3,10 +3,10 @@ package config
 import (
 	"fmt"
 	"maps"
-	"os"
 	"slices"
 	"strings"
 
+	"github.com/neogan74/konsul/internal/bounded"
 	"github.com/neogan74/konsul/internal/spelling"
 	"github.com/neogan74/konsul/internal/yamldoc"
 )
@@ -19,7 +19,7 @@ func fileLayer(path string, problems *problems) layer {
 		return l
 	}
 	source := "file " + path
-	text, err := os.ReadFile(path)
+	text, err := bounded.ReadFile(path, bounded.Document)
 	if err != nil {
 		problems.add(source, "--config", "%v", err)
 		return l
@@ -37,6 +37,9 @@ func fileLayer(path string, problems *problems) layer {
 func (l layer) flatten(tree map[string]any, prefix, source string, problems *problems) {
 	options, sections := optionKeys()
 	for _, name := range slices.Sorted(maps.Keys(tree)) {
+		if problems.isFull() {
+			return
+		}
 		key := prefix + name
 		v := tree[name]
 		isOption := slices.Contains(options, key)
@@ -83,6 +86,9 @@ func didYouMean(name string, known []string) string {
 		distance = 2
 	}
 	for _, k := range known {
+		if len(name) > len(k)+distance { // the comparison costs the product of the lengths
+			continue
+		}
 		d := spelling.Distance(name, k)
 		if d <= distance {
 			best = k

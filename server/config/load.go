@@ -39,7 +39,7 @@ func newLayer() layer {
 }
 
 // Load merges the layers (flag over environment over file over default), parses every value and
-// checks the result. It reports all problems at once, one line each, in an error that wraps
+// checks the result. It reports up to 50 problems, one line each, in an error that wraps
 // [ErrInvalid].
 func Load(in Input) (*Result, error) {
 	var problems problems
@@ -166,6 +166,9 @@ func (r *Result) IsSet(key string) bool { return r.sources[key] != sourceDefault
 // Source returns where an option's value came from.
 func (r *Result) Source(key string) string { return r.sources[key] }
 
+// maxProblems bounds the errors that are reported. A wrong file has one in each line.
+const maxProblems = 50
+
 // problems collects the errors in a configuration.
 type problems struct {
 	errs []error
@@ -175,11 +178,16 @@ type problems struct {
 // add records a problem with its source and key. Only the first problem of a key is kept: an
 // unreadable value leaves the default in place, and errors about that default would mislead.
 func (p *problems) add(source, key, msg string, args ...any) {
-	if slices.Contains(p.keys, key) {
+	if p.isFull() || slices.Contains(p.keys, key) {
 		return
 	}
 	p.keys = append(p.keys, key)
-	p.errs = append(p.errs, fmt.Errorf("%w: %s (%s): %s", ErrInvalid, key, source, fmt.Sprintf(msg, args...)))
+	p.errs = append(p.errs, fmt.Errorf("%w: %.100s (%s): %.500s", ErrInvalid, key, source, fmt.Sprintf(msg, args...)))
+	if p.isFull() {
+		p.errs = append(p.errs, fmt.Errorf("%w: the rest is not checked; correct these errors first", ErrInvalid))
+	}
 }
+
+func (p *problems) isFull() bool { return len(p.keys) == maxProblems }
 
 func (p *problems) err() error { return errors.Join(p.errs...) }
