@@ -100,9 +100,16 @@ func oldRules(old wire.Policy) string {
 	return " Its old rules were:\n" + text
 }
 
+// maxRules bounds the rules in the form, in bytes, because a translation takes up to 200 times their
+// size. It allows for the largest policy with indentation.
+const maxRules = 128 << 10
+
 // policyOf returns the policy in the form, whose rules are Konsul's or Consul's.
 func policyOf(c *call) (wire.PolicyRequest, error) {
 	policy := wire.PolicyRequest{Description: c.get("description")}
+	if len(c.get("rules")) > maxRules {
+		return policy, apierror.TooLarge("rules", maxRules)
+	}
 	if c.ui.svc.Tokens.IsConsulRules(c.get("rules")) {
 		policy.ConsulRules = c.get("rules")
 		return policy, nil

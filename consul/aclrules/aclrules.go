@@ -120,14 +120,15 @@ type rule struct {
 	level      acl.Level
 }
 
+// String shortens a long name, which each warning about the rule repeats.
 func (r rule) String() string {
 	switch {
 	case slices.Contains(kindsWithoutNames, r.kind):
 		return r.kind
 	case r.isPrefix:
-		return fmt.Sprintf("%s_prefix %q", r.kind, r.name)
+		return fmt.Sprintf("%s_prefix %.200q", r.kind, r.name)
 	}
-	return fmt.Sprintf("%s %q", r.kind, r.name)
+	return fmt.Sprintf("%s %.200q", r.kind, r.name)
 }
 
 // keyOf returns a key in lower case. Consul compares keys with strings.EqualFold.
@@ -311,5 +312,5 @@ func (p *Policy) skipEnterprise(block conffile.Node, refusal error) error {
 }
 
 func (p *Policy) ignore(n conffile.Node) {
-	p.Mistake = cmp.Or(p.Mistake, n.Errorf("unknown key %q", n.Key))
+	p.Mistake = cmp.Or(p.Mistake, n.Errorf("unknown key %.100q", n.Key))
 }

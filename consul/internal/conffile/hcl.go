@@ -45,7 +45,7 @@ func parseHCL(start Place, src []byte) (members Object, err error) {
 			p.at.Line, _ = strconv.Atoi(m[1])
 			problem = quotedKey.ReplaceAllString(m[2], "expected")
 		}
-		return nil, p.at.Errorf("invalid HCL: %s", problem)
+		return nil, p.at.Errorf("invalid HCL: %.200s", problem)
 	}
 	return p.object(file.Node.(*ast.ObjectList), 0)
 }

@@ -31,7 +31,7 @@ func (n Node) Members() (all Object, err error) {
 	for _, e := range n.Elements() {
 		members, ok := e.Value.(Object)
 		if !ok {
-			return nil, e.Errorf("%q must be an object", e.Key)
+			return nil, e.Errorf("%.100q must be an object", e.Key)
 		}
 		all = append(all, members...)
 	}
@@ -51,7 +51,7 @@ func Shape(members Object, t reflect.Type, skip func(Node) bool) (map[string]any
 	for _, m := range members {
 		name, of := fieldOf(t, m)
 		if of == nil && !skip(m) {
-			return nil, m.Errorf("unknown key %q", m.Key)
+			return nil, m.Errorf("unknown key %.100q", m.Key)
 		}
 		if of == nil || m.Value == nil {
 			continue
@@ -142,7 +142,7 @@ func (n Node) fits(t reflect.Type) error {
 		ok = ok && b[0] == '"'
 	}
 	if !ok {
-		return n.Errorf("%q must be %s", n.Key, want)
+		return n.Errorf("%.100q must be %s", n.Key, want)
 	}
 	return nil
 }

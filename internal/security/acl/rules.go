@@ -35,7 +35,7 @@ func ParseLevel(s string) (Level, error) {
 	if i := slices.Index(levelNames[:], s); i >= 0 {
 		return Level(i), nil
 	}
-	return Deny, fmt.Errorf("level %q is not one of %s", s, strings.Join(levelNames[:], ", "))
+	return Deny, fmt.Errorf("level %.100q is not one of %s", s, strings.Join(levelNames[:], ", "))
 }
 
 // merge returns the level of two rules for the same names: Deny if one of them denies, and
@@ -95,7 +95,7 @@ func ParseResource(s string) (Resource, error) {
 	if i := slices.Index(resourceNames[:], s); i >= 0 {
 		return Resource(i), nil
 	}
-	return 0, fmt.Errorf("resource %q is not one of %s", s, strings.Join(resourceNames[:], ", "))
+	return 0, fmt.Errorf("resource %.100q is not one of %s", s, strings.Join(resourceNames[:], ", "))
 }
 
 // Rules are the rules of one policy. Access that no rule grants is denied.
@@ -206,7 +206,7 @@ func Parse(text []byte) (Rules, error) {
 	d := json.NewDecoder(bytes.NewReader(text))
 	d.DisallowUnknownFields()
 	if err := d.Decode(&r); err != nil {
-		return Rules{}, fmt.Errorf("rules: %w", err)
+		return Rules{}, fmt.Errorf("rules: %.300s", err.Error())
 	}
 	if _, err := d.Token(); !errors.Is(err, io.EOF) {
 		return Rules{}, errors.New("rules: unexpected data after the JSON object")
@@ -214,7 +214,7 @@ func Parse(text []byte) (Rules, error) {
 	for res := range Hosts + 1 {
 		for _, name := range slices.Sorted(maps.Keys(*r.named(res))) {
 			if err := CheckName(res, name); err != nil {
-				return Rules{}, fmt.Errorf("%s %q: %w", res, name, err)
+				return Rules{}, fmt.Errorf("%s %.200q: %w", res, name, err)
 			}
 		}
 	}
@@ -230,13 +230,13 @@ func CheckName(r Resource, text string) error {
 		return fmt.Errorf(`the names of %s may not contain a slash: `+
 			`write one name, "prefix:" and the start of several, or "" for all`, r)
 	case strings.HasPrefix(text, prefixMark) && strings.HasSuffix(text, "*"):
-		return fmt.Errorf("wildcards are not supported: use %q for all %s with that prefix",
+		return fmt.Errorf("wildcards are not supported: use %.200q for all %s with that prefix",
 			strings.TrimRight(text, "*"), r)
 	case wildcard < 0 || isMarked(text):
 		return nil
 	}
 	return fmt.Errorf("wildcards are not supported: "+
-		"use %q for all %s with that prefix, or %q for exactly this name",
+		"use %.200q for all %s with that prefix, or %.200q for exactly this name",
 		Prefix(text[:wildcard]), r, Exact(text))
 }
 
