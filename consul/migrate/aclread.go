@@ -142,7 +142,7 @@ func (s *Source) render(ctx context.Context, t templatedPolicy) (rules string, e
 	var policy consulPolicy
 	variables, _ := json.Marshal(t.TemplateVariables) // it has only a string
 	err = s.do(ctx, http.MethodPost, "/v1/acl/templated-policy/preview/"+t.TemplateName, "", variables,
-		func(in io.Reader) error { return json.NewDecoder(in).Decode(&policy) })
+		func(in io.Reader) error { return newDecoder(in).Decode(&policy) })
 	if err != nil {
 		return "", fmt.Errorf("reading the templated policy %q: %w", t.TemplateName, err)
 	}

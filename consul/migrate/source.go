@@ -15,6 +15,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/neogan74/konsul/internal/bounded"
 	"github.com/neogan74/konsul/internal/clock/sleep"
 )
 
@@ -25,6 +26,9 @@ const (
 	// idleTimeout ends a request that receives no data for this long.
 	idleTimeout = 30 * time.Second
 	pause       = 500 * time.Millisecond
+	// maxJSON bounds the JSON that is decoded at once, in bytes: a key with its value, all instances
+	// of a service, all tokens, or a line of the state file.
+	maxJSON = 64 << 20
 )
 
 // Source is a running Consul. Konsul is one, too, because it has the same API.
@@ -102,7 +106,7 @@ func (s *Source) get(ctx context.Context, path, query string, read func(io.Reade
 // getJSON decodes a response into v. The read is consistent, because an agent can be configured to
 // ask a server that is far behind.
 func (s *Source) getJSON(ctx context.Context, path string, v any) error {
-	return s.get(ctx, path, "consistent=", func(in io.Reader) error { return json.NewDecoder(in).Decode(v) })
+	return s.get(ctx, path, "consistent=", func(in io.Reader) error { return newDecoder(in).Decode(v) })
 }
 
 // put sends a document. It may arrive more than once.
@@ -180,7 +184,7 @@ func (s *Source) lost(ctx context.Context, err error) error {
 	switch {
 	case err == nil, errors.As(err, &final):
 		return err
-	case errors.As(err, &syntax), errors.As(err, &other):
+	case errors.As(err, &syntax), errors.As(err, &other), errors.As(err, new(*bounded.TooLargeError)):
 		return finalError{fmt.Errorf("%s at %s sent a response that cannot be read: %w", s.Name, s.Address.Host, err)}
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
@@ -262,9 +266,26 @@ func escape(path string) string {
 	return out.String()
 }
 
+// decoder reads JSON values of up to maxJSON bytes each.
+type decoder struct {
+	*json.Decoder
+	in *bounded.Records
+}
+
+func newDecoder(in io.Reader) *decoder {
+	records := &bounded.Records{In: in, Limit: maxJSON}
+	return &decoder{json.NewDecoder(records), records}
+}
+
+// Decode reads the next value into v.
+func (d *decoder) Decode(v any) error {
+	defer d.in.Next()
+	return d.Decoder.Decode(v)
+}
+
 // eachElement decodes the elements of a JSON array, one at a time.
 func eachElement[T any](in io.Reader, fn func(*T) error) error {
-	d := json.NewDecoder(in)
+	d := newDecoder(in)
 	switch open, err := d.Token(); {
 	case err != nil:
 		return err

@@ -52,7 +52,7 @@ type copiedInstance struct {
 
 // stateReader reads the records of the last pass. The zero value has none.
 type stateReader struct {
-	in   *json.Decoder
+	in   *decoder
 	next *copied // nil = there are no more
 	// exists is set if a previous pass has reached the keys.
 	exists  bool
@@ -65,7 +65,7 @@ func readState(r io.Reader, cluster string) (*stateReader, error) {
 	if r == nil {
 		return s, nil
 	}
-	s.in = json.NewDecoder(bufio.NewReader(r))
+	s.in = newDecoder(bufio.NewReader(r))
 	var head stateHead
 	switch err := s.in.Decode(&head); {
 	case errors.Is(err, io.EOF):
