@@ -33,7 +33,7 @@ var (
 )
 
 // txnLimits bounds the body of a transaction or a batch.
-var txnLimits = jsonbody.Limits{Subject: "request", Bytes: 8 << 20, Elements: keys.MaxOps}
+var txnLimits = jsonbody.Limits{Subject: "request", Bytes: wire.MaxTxnBytes, Elements: keys.MaxOps}
 
 // txn handles POST /txn.
 func (h kvHandlers) txn(r *api.Request) error {

@@ -28,6 +28,15 @@ func TestImportOfMarkedText(t *testing.T) {
 	s.Post("/import", "{}").Want(200)
 }
 
+func TestImportDoesNotRepeatAHugeKey(t *testing.T) {
+	t.Parallel()
+	s, _ := apitest.StartLocal(t)
+	a := s.Post("/import", `{"kv":{"`+strings.Repeat("k", 2<<20)+`":"1"}}`)
+	if !strings.Contains(a.String("error"), "4096") || len(a.Body) > 1000 {
+		t.Errorf("the error has %d bytes: %.300s", len(a.Body), a.Body)
+	}
+}
+
 // A document with two values for a key is refused.
 func TestImportRefusesAKeyThatStandsTwice(t *testing.T) {
 	t.Parallel()

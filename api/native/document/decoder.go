@@ -8,14 +8,13 @@ import (
 	"errors"
 	"io"
 
+	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/service/apierror"
 )
 
 const (
-	// maxRecord bounds the JSON of one value, instance or node. JSON can take six bytes for one.
-	maxRecord = 6*keys.MaxValueLen + 4096
 	// bodyBuffer is the size of a read from the client. A client that is too slow to fill it may
 	// lose its slot.
 	bodyBuffer = 64 << 10
@@ -41,7 +40,7 @@ func newDecoder(body io.Reader) *decoder {
 
 // Read implements io.Reader for the JSON decoder, which has no limit of its own.
 func (d *decoder) Read(p []byte) (int, error) {
-	if d.size-d.InputOffset() > maxRecord {
+	if d.size-d.InputOffset() > wire.MaxImportRecordBytes {
 		return 0, apierror.TooLarge("value", keys.MaxValueLen)
 	}
 	n, err := d.in.Read(p[:min(len(p), readAhead)])

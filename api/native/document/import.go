@@ -213,8 +213,8 @@ func (p *parser) instances(name string, add func(*instance) error) error {
 		}
 		others, _ = jsontext.AppendQuote(others, field) // the decoder has validated it
 		others = append(append(others, ':'), raw...)
-		if len(others) > maxRecord {
-			return apierror.TooLarge("service", maxRecord)
+		if len(others) > wire.MaxImportRecordBytes {
+			return apierror.TooLarge("service", wire.MaxImportRecordBytes)
 		}
 		return err
 	})
@@ -250,7 +250,9 @@ func (p *parser) locate(ctx context.Context, err error) error {
 	}
 	where := fmt.Sprintf("line %d (byte %d)", at.line, at.offset)
 	if p.record != nil {
-		e.Key = p.record
+		if len(p.record) <= keys.MaxKeyLen { // a longer name is no key, and may have megabytes
+			e.Key = p.record
+		}
 		where += fmt.Sprintf(", %q", apierror.ClipName(p.record))
 	}
 	e.Text = where + ": " + e.Text

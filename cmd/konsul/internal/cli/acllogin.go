@@ -13,6 +13,7 @@ import (
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/client/apicall"
 	"github.com/neogan74/konsul/client/clientenv"
+	"github.com/neogan74/konsul/internal/bounded"
 )
 
 const (
@@ -157,12 +158,9 @@ func describeRuleChange(before, after client.NamedLoginRule) string {
 }
 
 func readLoginRule(cmd *cobra.Command, path string) (rule client.LoginRule, err error) {
-	text, err := readRuleFile(cmd, path)
+	text, err := readInput(cmd, path, bounded.Document)
 	if err != nil {
 		return rule, err
-	}
-	if len(text) > maxRules { // the rest may have a claim
-		return rule, fmt.Errorf("the rule has more than %d bytes", maxRules)
 	}
 	err = decodeRules(path, text, &rule,
 		`claims takes {NAME: "VALUE"}, policies and denied_names a list, and the other fields a string`)

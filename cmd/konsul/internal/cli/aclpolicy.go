@@ -12,6 +12,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/internal/bounded"
 	"github.com/neogan74/konsul/internal/yamldoc"
 )
 
@@ -102,19 +103,16 @@ func (f *kvFlags) printOldRules(cmd *cobra.Command, old client.Policy, err error
 	_ = writeRules(out, old.Rules) // the exit status must be that of the write
 }
 
-// maxRules bounds the file that is read; the cluster stores less.
-const maxRules = 1 << 20
-
 // readRules reads Consul's rules, or Konsul's in YAML, which is a superset of JSON. An unknown
 // field is an error.
 func readRules(cmd *cobra.Command, path string) (client.Rules, error) {
 	var rules client.Rules
-	text, err := readRuleFile(cmd, path)
+	text, err := readInput(cmd, path, bounded.Document)
+	if isTooLarge(err) {
+		return rules, fmt.Errorf("%w: divide the rules among several policies", err)
+	}
 	if err != nil {
 		return rules, err
-	}
-	if len(text) > maxRules { // the rest may have a "deny"
-		return rules, fmt.Errorf("the rules have more than %d bytes: divide them among several policies", maxRules)
 	}
 	if isConsulRules(string(text)) {
 		return translateRules(cmd, path, string(text))
@@ -123,16 +121,6 @@ func readRules(cmd *cobra.Command, path string) (client.Rules, error) {
 		strings.Join(namedResources, ", "), strings.Join(plainResources, ", "))
 	err = decodeRules(path, text, &rules, form)
 	return rules, err
-}
-
-// readRuleFile returns up to maxRules+1 bytes of a file.
-func readRuleFile(cmd *cobra.Command, path string) ([]byte, error) {
-	in, _, err := openInput(cmd, path)
-	if err != nil {
-		return nil, err
-	}
-	defer in.Close()
-	return io.ReadAll(io.LimitReader(in, maxRules+1))
 }
 
 // decodeRules reads YAML into the JSON fields of rules. form describes them for an error.
@@ -145,11 +133,10 @@ func decodeRules(path string, text []byte, rules any, form string) error {
 		return fmt.Errorf("there are no rules in %s", path)
 	}
 	encoded, err := json.Marshal(tree, json.Deterministic(true))
-	if err != nil {
-		return fmt.Errorf("the rules have a name that is not a string: %w", err)
+	if err == nil {
+		// Unlike encoding/json, this package does not let "acl" overwrite "ACL".
+		err = json.Unmarshal(encoded, rules, json.RejectUnknownMembers(true))
 	}
-	// Unlike encoding/json, this package does not let "acl" overwrite "ACL".
-	err = json.Unmarshal(encoded, rules, json.RejectUnknownMembers(true))
 	if err != nil {
 		return fmt.Errorf("rules are invalid: %s: %s", jsonProblem(err), form)
 	}

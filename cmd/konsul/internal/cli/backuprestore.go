@@ -1,6 +1,8 @@
 package cli
 
 import (
+	"bufio"
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -179,6 +181,9 @@ func (f *kvFlags) confirm(cmd *cobra.Command, in *restoreInput) error {
 	return Confirm(cmd, cmd.ErrOrStderr())
 }
 
+// backupHead is enough bytes to recognize a backup, or to explain what a file is instead.
+const backupHead = 64 << 10
+
 // openFile opens a file, or copies standard input to a temporary one.
 func (in *restoreInput) openFile(cmd *cobra.Command, path string) (backup.LocalFile, error) {
 	if path != "-" {
@@ -189,7 +194,15 @@ func (in *restoreInput) openFile(cmd *cobra.Command, path string) (backup.LocalF
 	}
 	meter := in.gauge(cmd, "reading", 0)
 	defer meter.done()
-	return spool(cmd, io.TeeReader(cmd.InOrStdin(), meter))
+	stdin := bufio.NewReaderSize(io.TeeReader(cmd.InOrStdin(), meter), backupHead)
+	head, err := stdin.Peek(backupHead)
+	if err == nil && !backup.HasMagic(head) && !encryption.Encrypted(head) {
+		return spool(cmd, bytes.NewReader(head)) // the rest could fill the disk, and would be refused
+	}
+	if err != nil && !errors.Is(err, io.EOF) {
+		return nil, err
+	}
+	return spool(cmd, stdin)
 }
 
 // spool copies r to a temporary file.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/neogan74/konsul/internal/bounded"
 	"github.com/neogan74/konsul/internal/security/certs"
 )
 
@@ -131,9 +132,9 @@ func (f *certFlags) path(name string) string { return filepath.Join(f.dir, name)
 func (f *certFlags) issue(names []string, forClient bool, age time.Duration) (certs.Pair, error) {
 	var ca certs.Pair
 	var err error
-	ca.Cert, err = os.ReadFile(f.path(authorityCert))
+	ca.Cert, err = bounded.ReadFile(f.path(authorityCert), bounded.PEM)
 	if err == nil {
-		ca.Key, err = os.ReadFile(f.path(authorityKey))
+		ca.Key, err = bounded.ReadFile(f.path(authorityKey), bounded.PEM)
 	}
 	if errors.Is(err, fs.ErrNotExist) {
 		return certs.Pair{}, fmt.Errorf("there is no certificate authority in %s: "+

@@ -11,6 +11,9 @@ import (
 	"github.com/neogan74/konsul/consul/migrate"
 )
 
+// maxWarnings bounds the warnings that are printed for a policy.
+const maxWarnings = 100
+
 // isConsulRules reports whether rules are meant to be in Consul's language.
 func isConsulRules(text string) bool { return aclrules.Recognize(text) }
 
@@ -23,7 +26,11 @@ func translateRules(cmd *cobra.Command, path, text string) (client.Rules, error)
 	if err := cmp.Or(err, policy.Mistake); err != nil {
 		return client.Rules{}, err
 	}
-	for _, warning := range policy.Warnings {
+	for i, warning := range policy.Warnings {
+		if i == maxWarnings {
+			fmt.Fprintf(cmd.ErrOrStderr(), "warning: and %d more\n", len(policy.Warnings)-i)
+			break
+		}
 		fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s\n", warning)
 	}
 	return migrate.ClientRules(policy.Rules), nil

@@ -71,6 +71,8 @@ func errorCode(err error) string {
 	switch {
 	case errors.As(err, &apiErr) && apiErr.Code != "":
 		return apiErr.Code
+	case isTooLarge(err): // as from a node
+		return "too_large"
 	case ExitCode(err) == exitUsage:
 		return "usage"
 	}

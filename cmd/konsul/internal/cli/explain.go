@@ -31,7 +31,7 @@ func explain(what string, err error) error {
 		code = exitNotFound
 	case errors.As(err, &apiErr) && (apiErr.Code == "bad_request" || apiErr.Code == "too_large"):
 		code = exitUsage // the same exit code as a usage error that the command detects
-	case errors.As(err, new(invalidExportError)):
+	case errors.As(err, new(invalidExportError)), isTooLarge(err):
 		code = exitUsage // as for a document that the node refuses
 	}
 	text := Reason(err)

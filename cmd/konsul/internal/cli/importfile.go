@@ -10,6 +10,10 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+
+	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/internal/bounded"
 )
 
 // importDocument returns the document in r in the format of /import. A JSON array is the output of
@@ -31,7 +35,8 @@ func importDocument(r io.Reader) (io.Reader, error) {
 		}
 		err = in.UnreadByte()
 		if err == nil && c == '[' {
-			return &consulExport{in: jsontext.NewDecoder(in)}, nil
+			records := &bounded.Records{In: in, Limit: wire.MaxImportRecordBytes}
+			return &consulExport{records: records, in: jsontext.NewDecoder(records)}, nil
 		}
 		break
 	}
@@ -44,11 +49,12 @@ func importDocument(r io.Reader) (io.Reader, error) {
 // consulExport translates the output of `consul kv export` to a document for /import. Each key gets
 // a line of its own, so the line in an error is the number of the key.
 type consulExport struct {
-	in    *jsontext.Decoder
-	out   bytes.Buffer
-	count int
-	begun bool
-	ended bool
+	records *bounded.Records
+	in      *jsontext.Decoder
+	out     bytes.Buffer
+	count   int
+	begun   bool
+	ended   bool
 }
 
 // invalidExportError means that the input is not a valid output of `consul kv export`.
@@ -66,6 +72,7 @@ func (x *consulExport) Read(p []byte) (int, error) {
 		if x.ended {
 			return 0, io.EOF
 		}
+		x.records.Next()
 		err := x.next()
 		if isReadError(err) {
 			return 0, err
@@ -109,6 +116,9 @@ func (x *consulExport) next() error {
 		CreateIndex, ModifyIndex, LockIndex uint64
 	}
 	element, err := x.in.ReadValue()
+	if isTooLarge(err) {
+		return fmt.Errorf("key %d of the array is too large: a value may have %d bytes", x.count+1, client.MaxValueLen)
+	}
 	if isReadError(err) {
 		return err
 	}

@@ -8,16 +8,17 @@ import (
 	"strings"
 )
 
-// jsonProblem describes an error of json.Unmarshal without the names of Go types.
+// jsonProblem describes an error of json.Unmarshal without the names of Go types. It is short,
+// although the error can quote names and values of any length.
 func jsonProblem(err error) string {
 	e, ok := errors.AsType[*json.SemanticError](err)
 	switch {
 	case !ok:
-		return strings.TrimPrefix(err.Error(), "jsontext: ")
+		return fmt.Sprintf("%.300s", strings.TrimPrefix(err.Error(), "jsontext: "))
 	case errors.Is(e.Err, json.ErrUnknownName):
-		return fmt.Sprintf("unknown field %q", e.JSONPointer.LastToken())
+		return fmt.Sprintf("unknown field %.100q", e.JSONPointer.LastToken())
 	case e.Err != nil:
-		return fmt.Sprintf("%v (field %q)", e.Err, e.JSONPointer.LastToken())
+		return fmt.Sprintf("%.200v (field %.100q)", e.Err, e.JSONPointer.LastToken())
 	}
-	return cmp.Or(e.JSONPointer.LastToken(), "it") + " has the wrong form"
+	return fmt.Sprintf("%.100s has the wrong form", cmp.Or(e.JSONPointer.LastToken(), "it"))
 }

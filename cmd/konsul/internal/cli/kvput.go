@@ -3,9 +3,7 @@ package cli
 import (
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
-	"os"
 	"strings"
 	"time"
 
@@ -13,6 +11,7 @@ import (
 
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/internal/bounded"
 )
 
 func kvPut(f *kvFlags) *cobra.Command {
@@ -117,10 +116,10 @@ func kvPut(f *kvFlags) *cobra.Command {
 func readValue(cmd *cobra.Command, arg string) ([]byte, error) {
 	switch {
 	case arg == "-":
-		value, err := io.ReadAll(cmd.InOrStdin())
+		value, err := bounded.ReadAll(cmd.InOrStdin(), client.MaxValueLen)
 		return value, explain("reading standard input", err)
 	case strings.HasPrefix(arg, "@"):
-		value, err := os.ReadFile(arg[1:])
+		value, err := bounded.ReadFile(arg[1:], client.MaxValueLen)
 		if errors.Is(err, fs.ErrNotExist) {
 			err = fmt.Errorf("%w; a text that starts with @ comes from standard input, with - as VALUE", err)
 		}

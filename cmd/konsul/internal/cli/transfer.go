@@ -133,25 +133,6 @@ func describeImport(r client.ImportResult, dry bool) string {
 	return text
 }
 
-// openInput opens a file, or standard input for "-"; total is its size, 0 = not known.
-func openInput(cmd *cobra.Command, name string) (in io.ReadCloser, total int64, err error) {
-	if name == "-" {
-		return io.NopCloser(cmd.InOrStdin()), 0, nil
-	}
-	file, err := os.Open(name)
-	if err != nil {
-		return nil, 0, err
-	}
-	info, err := file.Stat()
-	if err == nil && info.IsDir() {
-		err = fmt.Errorf("%s is a directory", name)
-	}
-	if err != nil {
-		return nil, 0, errors.Join(err, file.Close())
-	}
-	return file, info.Size(), nil
-}
-
 // writeTo calls write with the file name, or with standard output for "-". A file gets its name
 // when it is complete and on disk, readable by its owner only; if write fails, an existing file is
 // not changed. Without replace an existing file is fs.ErrExist. Pipes and devices are written

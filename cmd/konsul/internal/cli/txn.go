@@ -5,11 +5,11 @@ import (
 	"encoding/json/v2"
 	"fmt"
 	"io"
-	"os"
 
 	"github.com/spf13/cobra"
 
 	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/client/wire"
 )
 
 func txnCommand() *cobra.Command {
@@ -49,12 +49,8 @@ func txnCommand() *cobra.Command {
 	return cmd
 }
 
-func readDocument(cmd *cobra.Command, name string) (doc []byte, err error) {
-	if name == "-" {
-		doc, err = io.ReadAll(cmd.InOrStdin())
-	} else {
-		doc, err = os.ReadFile(name)
-	}
+func readDocument(cmd *cobra.Command, name string) ([]byte, error) {
+	doc, err := readInput(cmd, name, wire.MaxTxnBytes)
 	if err != nil {
 		return nil, explain("reading the transaction", err)
 	}
