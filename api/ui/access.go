@@ -100,8 +100,8 @@ func oldRules(old wire.Policy) string {
 	return " Its old rules were:\n" + text
 }
 
-// maxRules bounds the rules in the form, in bytes, because a translation takes up to 200 times their
-// size. It allows for the largest policy with indentation.
+// maxRules bounds the rules in the form, in bytes, because a translation takes up to 200 times
+// their size. It allows for the largest policy with indentation.
 const maxRules = 128 << 10
 
 // policyOf returns the policy in the form, whose rules are Konsul's or Consul's.

@@ -26,8 +26,8 @@ const (
 	// idleTimeout ends a request that receives no data for this long.
 	idleTimeout = 30 * time.Second
 	pause       = 500 * time.Millisecond
-	// maxJSON bounds the JSON that is decoded at once, in bytes: a key with its value, all instances
-	// of a service, all tokens, or a line of the state file.
+	// maxJSON bounds the JSON that is decoded at once, in bytes: a key with its value, all
+	// instances of a service, all tokens, or a line of the state file.
 	maxJSON = 64 << 20
 )
 

@@ -44,7 +44,7 @@ func (c *converter) enter(at *yaml.Node, depth int) (*yaml.Node, error) {
 	case depth > maxDepth:
 		return nil, fmt.Errorf("line %d: the document has a cycle, or more than %d levels", at.Line, maxDepth)
 	case c.size > maxSize:
-		return nil, fmt.Errorf("line %d: the document has too many elements, or its aliases expand to too much", at.Line)
+		return nil, fmt.Errorf("line %d: there are too many elements, or aliases expand to too much", at.Line)
 	case !strings.HasPrefix(n.ShortTag(), "!!"): // "!env HOME" must not become "HOME"
 		return nil, fmt.Errorf("line %d: tags are not supported; "+
 			"put quotes around text that begins with an exclamation mark", n.Line)
