@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"iter"
+	"maps"
 	"net/http"
 	"sync"
 	"time"
@@ -36,7 +37,34 @@ type PrefixState struct {
 	// Entries has the entries by their full keys, and is never nil. ExpiresIn is the rest of the
 	// TTL at the time when the client received the entry.
 	Entries map[string]Entry
+	// Changed is nil without the option OnlyChanges. If it is not nil, it has the keys that were
+	// written or deleted since the previous state, and Entries has only those of them that exist.
+	Changed map[string]bool
 }
+
+// Merge makes s include the state that follows it. It takes over the maps of next, and modifies
+// those of s. The result has all keys if one of the two has.
+func (s *PrefixState) Merge(next PrefixState) {
+	if next.Changed == nil {
+		*s = next
+		return
+	}
+	s.Index = next.Index
+	for key := range next.Changed {
+		delete(s.Entries, key)
+	}
+	maps.Copy(s.Entries, next.Entries)
+	if s.Changed != nil {
+		maps.Copy(s.Changed, next.Changed)
+	}
+}
+
+// OnlyChanges is an option of WatchPrefix for large prefixes; other reads ignore it. Unless the
+// node has sent all keys again, a state then has only what has changed; see PrefixState.Changed and
+// PrefixState.Merge. The client copies nothing, and keeps only what it has not yielded yet.
+type OnlyChanges struct{}
+
+func (OnlyChanges) read(*request) {}
 
 // OnDisconnect is an option of WatchPrefix; other reads ignore it. The function gets the error when
 // a stream has ended or cannot be resumed yet. It is called from another goroutine.
@@ -61,8 +89,8 @@ func (OnDisconnect) read(*request) {}
 // never decreases within one cluster. It ends as WatchService does. While the cluster has no leader
 // it yields no changes, so the last state may be out of date.
 //
-// The options are OnDisconnect, Stale and MaxStale. The last two apply to the first state, so that
-// a program can start while the cluster has no majority.
+// The options are OnDisconnect, OnlyChanges, Stale and MaxStale. The last two apply to the first
+// state, so that a program can start while the cluster has no majority.
 func (c *Client) WatchPrefix(ctx context.Context, prefix string, options ...ReadOption) iter.Seq2[PrefixState, error] {
 	return func(yield func(PrefixState, error) bool) {
 		ctx, cancel := context.WithCancel(ctx)
@@ -73,8 +101,11 @@ func (c *Client) WatchPrefix(ctx context.Context, prefix string, options ...Read
 		m := &mirror{prefix: prefix, options: options, changed: make(chan struct{}, 1)}
 		stream := &eventStream{client: c, handler: m}
 		for _, option := range options {
-			if report, ok := option.(OnDisconnect); ok {
-				stream.onDisconnect = report
+			switch option := option.(type) {
+			case OnDisconnect:
+				stream.onDisconnect = option
+			case OnlyChanges:
+				m.onlyChanges = true
 			}
 		}
 		var failure error
@@ -102,8 +133,9 @@ func (c *Client) WatchPrefix(ctx context.Context, prefix string, options ...Read
 // mirror keeps the state of a prefix up to date. It implements streamHandler, and runs in its own
 // goroutine, so that a slow consumer does not delay the stream.
 type mirror struct {
-	prefix  string
-	options []ReadOption
+	prefix      string
+	options     []ReadOption
+	onlyChanges bool
 
 	// lastID is the id with which a new connection continues m.state; "" before the first state.
 	lastID string
@@ -112,7 +144,8 @@ type mirror struct {
 	// pending has the events of a change that is not complete yet.
 	pending []Event
 
-	mu    sync.Mutex
+	mu sync.Mutex
+	// state has, with onlyChanges, only what the consumer has not got yet.
 	state PrefixState
 	// changed holds a token if state is newer than its last copy.
 	changed chan struct{}
@@ -213,6 +246,9 @@ func (m *mirror) apply(change Change) {
 		} else {
 			m.state.Entries[event.Key] = event.Entry
 		}
+		if m.state.Changed != nil {
+			m.state.Changed[event.Key] = true
+		}
 	}
 	m.state.Index = change.Index
 	m.signal()
@@ -234,12 +270,15 @@ func (m *mirror) copyState() PrefixState {
 	case <-m.changed: // the copy includes this change
 	default:
 	}
-	entries := make(map[string]Entry, len(m.state.Entries))
+	state := m.state
+	if m.onlyChanges {
+		m.state.Entries, m.state.Changed = map[string]Entry{}, map[string]bool{}
+		return state
+	}
+	state.Entries = make(map[string]Entry, len(m.state.Entries))
 	for key, entry := range m.state.Entries {
 		entry.Value = bytes.Clone(entry.Value)
-		entries[key] = entry
+		state.Entries[key] = entry
 	}
-	state := m.state
-	state.Entries = entries
 	return state
 }
