@@ -5,13 +5,14 @@ package fault
 import (
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -61,12 +62,19 @@ func (p *pullTest) pull(code int) string {
 	return string(out)
 }
 
+// pullWatch is the output and the process of a pull with --watch.
+type pullWatch struct {
+	testkit.Log
+	pid int
+}
+
 // watch starts a pull with --watch. await waits until its output has a text.
-func (p *pullTest) watch() (output *testkit.Log, await func(text string)) {
-	output = &testkit.Log{}
+func (p *pullTest) watch() (output *pullWatch, await func(text string)) {
+	output = &pullWatch{}
 	cmd := p.command("--watch")
 	cmd.Stdout, cmd.Stderr = output, output
 	must(p, cmd.Start())
+	output.pid = cmd.Process.Pid
 	p.Cleanup(func() {
 		must(p, cmd.Process.Signal(syscall.SIGTERM))
 		require.NoError(p, cmd.Wait(), output.String())
@@ -142,39 +150,126 @@ func TestPullWithoutInodesKeepsTheLastCopy(t *testing.T) {
 	require.Contains(t, p.pull(0), "2 files written")
 }
 
+// A few files are synced one by one, and many with the whole file system.
 func TestPulledFilesSurviveAPowerCut(t *testing.T) {
 	harness.Parallel(t)
 	d := newDisk(t, "ext4", 64)
 	p := newPullTest(t, filepath.Join(d.mount, "copy"))
-	for _, value := range []string{"created", "replaced"} {
-		want := map[string]string{"a": value, "db/host": value}
-		p.put(want)
-		p.pull(0)
-		must(t, d.cutPower())
-		must(t, d.replug())
-		require.Equal(t, want, p.files())
+	for _, folders := range []int{1, 300} {
+		for _, value := range []string{"created", "replaced"} {
+			want := map[string]string{"a": value}
+			for i := range folders {
+				want[fmt.Sprintf("db%d/main/host", i)] = value
+			}
+			p.put(want)
+			p.pull(0)
+			must(t, d.cutPower())
+			must(t, d.replug())
+			require.Equal(t, want, p.files())
+		}
 	}
 }
 
-func BenchmarkPullOf100000Keys(b *testing.B) {
-	const keys, batch = 100_000, 1000
-	p := newPullTest(b, filepath.Join(b.TempDir(), "copy"))
-	for folder := range keys / batch {
+// pullShapes name the key with a number.
+var pullShapes = map[string]func(int) string{
+	"flat":    func(i int) string { return fmt.Sprintf("%06d", i) },
+	"folders": func(i int) string { return fmt.Sprintf("%d/%d", i/1000, i) },
+	"deep":    func(i int) string { return strings.Join(strings.Split(fmt.Sprintf("%06d", i), ""), "/") },
+}
+
+// fill writes a multiple of 1,000 keys.
+func (p *pullTest) fill(keys int, name func(int) string, value string) {
+	p.Helper()
+	for first := 0; first < keys; first += 1000 {
 		values := map[string]string{}
-		for i := range batch {
-			values[fmt.Sprintf("%d/%d", folder, i)] = strings.Repeat("v", 100)
+		for i := range 1000 {
+			values[name(first+i)] = value
 		}
 		p.put(values)
 	}
-	begin := time.Now()
-	require.Contains(b, p.pull(0), "100000 files written")
-	b.ReportMetric(time.Since(begin).Seconds(), "s/first")
-	begin = time.Now()
-	_, await := p.watch()
-	await("100000 unchanged")
-	b.ReportMetric(time.Since(begin).Seconds(), "s/restart")
-	begin = time.Now()
-	p.put(map[string]string{"0/0": "changed"})
-	await("1 file written")
-	b.ReportMetric(time.Since(begin).Seconds(), "s/change")
+}
+
+// systemCalls counts, by name, the system calls for files that a pull makes.
+func (p *pullTest) systemCalls() (calls map[string]int, total int) {
+	p.Helper()
+	summary := filepath.Join(p.TempDir(), "summary")
+	trace := []string{"-f", "-c", "-U", "name,calls", "-e", "trace=%file,%desc", "-o", summary}
+	out, err := exec.Command("strace", append(trace, p.command().Args...)...).CombinedOutput()
+	require.NoError(p, err, "%s", out)
+	text, err := os.ReadFile(summary)
+	must(p, err)
+	calls = map[string]int{}
+	for line := range strings.Lines(string(text)) {
+		var name string
+		var count int
+		if _, err := fmt.Sscan(line, &name, &count); err == nil {
+			calls[name] = count
+		}
+	}
+	return calls, calls["total"]
+}
+
+func TestPullMakesFewSystemCallsForEachFile(t *testing.T) {
+	if _, err := exec.LookPath("strace"); err != nil {
+		t.Skip("strace is not installed")
+	}
+	harness.Parallel(t)
+	const keys = 2000
+	for shape, name := range pullShapes {
+		t.Run(shape, func(t *testing.T) {
+			p := newPullTest(t, newMemoryDir(t, 64))
+			for _, step := range []struct {
+				value   string
+				perFile int
+			}{{"created", 8}, {"created", 6}, {"replaced", 13}} {
+				p.fill(keys, name, step.value)
+				calls, total := p.systemCalls()
+				require.Greater(t, total, keys, calls)
+				require.Less(t, total, step.perFile*keys, calls)
+				require.Less(t, calls["fsync"], 256, calls)
+			}
+		})
+	}
+}
+
+// cpu runs a command, and returns the CPU seconds that it and the node have used.
+func (p *pullTest) cpu(cmd *exec.Cmd) float64 {
+	p.Helper()
+	syscall.Sync() // the command must not pay for earlier writes
+	before := p.node.CPU()
+	out, err := cmd.CombinedOutput()
+	require.NoError(p, err, "%s", out)
+	return (p.node.CPU() - before + cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()).Seconds()
+}
+
+// BenchmarkPull compares the CPU time for 200,000 values of 100 bytes with that of `tar -x` and a
+// sync of the same files.
+func BenchmarkPull(b *testing.B) {
+	const keys, changes = 200_000, 20
+	for _, shape := range slices.Sorted(maps.Keys(pullShapes)) {
+		b.Run(shape, func(b *testing.B) {
+			scratch, name := b.TempDir(), pullShapes[shape]
+			p := newPullTest(b, filepath.Join(scratch, "copy"))
+			p.fill(keys, name, strings.Repeat("v", 100))
+			first := p.cpu(p.command())
+			b.ReportMetric(first, "s/first")
+			b.ReportMetric(p.cpu(p.command()), "s/again")
+			must(b, sh("cd %s && mkdir tar && tar -cf files.tar --sort=name copy", scratch))
+			untar := exec.Command("sh", "-c", "tar -xf files.tar -C tar && sync -f tar")
+			untar.Dir = scratch
+			b.ReportMetric(first/p.cpu(untar), "first/tar")
+
+			watch, await := p.watch()
+			await(fmt.Sprint(keys, " unchanged"))
+			before, err := harness.ProcessCPU(watch.pid)
+			must(b, err)
+			for i := range changes {
+				p.put(map[string]string{fmt.Sprint("new", i): "changed"})
+				await(fmt.Sprint("1 file written, 0 deleted, ", keys+i, " unchanged"))
+			}
+			after, err := harness.ProcessCPU(watch.pid)
+			must(b, err)
+			b.ReportMetric((after-before).Seconds()*1000/changes, "ms/change")
+		})
+	}
 }

@@ -95,6 +95,7 @@ func (p *pullCommand) complete(cmd *cobra.Command, path string) error {
 	p.options.Prefix = withSlash(p.options.Prefix)
 	p.options.Mode = fs.FileMode(mode)
 	p.options.TrackPending = p.exec != ""
+	p.options.Follow = p.watch
 	if p.watch {
 		p.onOutage = troubleReporter(cmd.ErrOrStderr(), "kv pull: ", "the files stay as they are; trying again")
 	}
@@ -148,7 +149,7 @@ func (p *pullCommand) firstState(ctx context.Context, c *client.Client) (client.
 			cancel(fmt.Errorf("the transfer of the keys has failed, and --timeout has passed: %w", err))
 		}
 	})
-	for state, err := range c.WatchPrefix(ctx, p.options.Prefix, giveUp) {
+	for state, err := range c.WatchPrefix(ctx, p.options.Prefix, giveUp, client.OnlyChanges{}) {
 		if err != nil {
 			return state, cmp.Or(context.Cause(ctx), err)
 		}

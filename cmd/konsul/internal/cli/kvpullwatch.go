@@ -49,22 +49,25 @@ func (p *pullCommand) follow(cmd *cobra.Command, c *client.Client) error {
 		if err := f.attempt(state); err != nil {
 			return err
 		}
+		state.Entries, state.Changed = nil, map[string]bool{} // a retry has no further changes
 	}
 }
 
-// receive keeps the newest state in states, until ctx ends or the request turns out to be invalid.
+// receive collects the changes in states, until ctx ends or the request turns out to be invalid.
 func (p *pullCommand) receive(
 	ctx context.Context, cmd *cobra.Command, c *client.Client, states chan client.PrefixState,
 ) error {
 	reportLoss := client.OnDisconnect(lossReporter(cmd.ErrOrStderr()))
 	for ctx.Err() == nil {
-		for state, err := range c.WatchPrefix(ctx, p.options.Prefix, reportLoss) {
+		for state, err := range c.WatchPrefix(ctx, p.options.Prefix, reportLoss, client.OnlyChanges{}) {
 			switch {
 			case errors.Is(err, client.ErrBadRequest):
 				return err
 			case err == nil:
 				select {
-				case <-states: // it is outdated
+				case waiting := <-states:
+					waiting.Merge(state)
+					state = waiting
 				default:
 				}
 				states <- state

@@ -4,8 +4,6 @@ import (
 	"errors"
 	"io/fs"
 	"maps"
-	"os"
-	"path"
 	"slices"
 	"syscall"
 )
@@ -25,132 +23,123 @@ func isNameError(err error) bool {
 // commit moves the files of an update into place.
 type commit struct {
 	*update
-	staging *os.Root
-	staged  []stagedFile // for the creates, and then for the replaces
+	dirs    *cursor // in the directory
+	staging *folder
+	// The staged entries for the creates and for the replaces.
+	additions, replacements []stagedEntry
 
-	created      []string        // the new files and directories, in order
+	added        []*stagedEntry  // the additions that are in place, in order
 	touched      map[string]bool // the directories whose entries have changed
 	deletedFiles int
 }
 
-// run creates the new files first. Their names need disk space, and they can be removed again.
+// run adds the new entries first. Their names need disk space, and they can be taken back.
 func (c *commit) run() error {
-	creates, replaces := c.staged[:len(c.creates)], c.staged[len(c.creates):]
-	blocked, err := c.createAll(creates)
+	if c.wire.intact() {
+		err := c.inStagedDirs(func(dir *folder) error {
+			c.wire.cover(dir)
+			return nil
+		})
+		if err != nil {
+			c.wire.disarm()
+		}
+	}
+	blocked, err := c.addAll(c.additions)
 	if err != nil {
-		c.removeCreated()
+		c.takeBack()
 		return err
 	}
-	for _, file := range replaces {
-		if err := c.place(file); err != nil {
+	for _, file := range c.replacements {
+		// A link is replaced, and its target is not.
+		replace := func(dir *folder, base string) error { return c.staging.rename(file.temporary, dir, base) }
+		if err := c.change(file.name, replace); err != nil {
 			return c.failure("replacing", file.name, err)
 		}
+		c.written++
 	}
 	if err := c.prune(); err != nil {
 		return err
 	}
 	// A deleted entry may have had the name, as when a key has become a folder.
-	if _, err := c.createAll(blocked); err != nil {
+	if _, err := c.addAll(blocked); err != nil {
 		return err
 	}
 	return c.syncTouched()
 }
 
-// createAll skips and returns the files that cannot have their names.
-func (c *commit) createAll(files []stagedFile) (blocked []stagedFile, _ error) {
-	for _, file := range files {
-		switch err := c.create(file); {
+// addAll skips and returns the entries that cannot have their names.
+func (c *commit) addAll(entries []stagedEntry) (blocked []stagedEntry, _ error) {
+	for i, entry := range entries {
+		if len(entry.files) == 0 {
+			continue // all are skipped
+		}
+		switch err := c.add(entry); {
 		case err == nil:
-			delete(c.skipped, file.name)
+			c.added = append(c.added, &entries[i])
+			c.written += len(entry.files)
+			for _, name := range entry.files {
+				delete(c.skipped, name)
+			}
 		case isNameError(err):
-			c.skipped[file.name] = withoutPath(err)
-			blocked = append(blocked, file)
+			blocked = append(blocked, entry)
+			for _, name := range entry.files {
+				c.skipped[name] = withoutPath(err)
+			}
 		default:
-			return nil, c.failure("creating", file.name, err)
+			return nil, c.failure("creating", entry.name, err)
 		}
 	}
 	return blocked, nil
 }
 
-// create places a file that the scan has not found. If its name exists nevertheless, the file
-// system may treat two names as one, such as "db" and "DB". The file of the other key then stays.
-func (c *commit) create(file stagedFile) error {
-	for parent := range parents(file.name) {
-		if err := c.makeDir(parent); err != nil {
-			return err
+// add places an entry that the scan has not found. If its name exists nevertheless, the file system
+// may treat two names as one, such as "db" and "DB". The file of the other key then stays.
+func (c *commit) add(entry stagedEntry) error {
+	return c.change(entry.name, func(dir *folder, base string) error {
+		if c.staging.renameIfFree(entry.temporary, dir, base) {
+			return nil
 		}
-	}
-	err := c.change(file.name, func(dir *os.Root, base string) error {
-		if _, err := dir.Lstat(base); err == nil {
+		if _, err := dir.lstat(base); err == nil {
 			return errNameTaken
 		}
-		return c.move(file, dir)
-	})
-	if err == nil {
-		c.created = append(c.created, file.name)
-	}
-	return err
-}
-
-func (c *commit) makeDir(name string) error {
-	if c.foundDirs[name] {
-		return nil
-	}
-	err := c.change(name, func(dir *os.Root, base string) error { return dir.Mkdir(base, c.options.dirMode()) })
-	if errors.Is(err, fs.ErrExist) {
-		return errNameTaken
-	}
-	if err != nil {
-		return err
-	}
-	c.foundDirs[name] = true
-	c.created = append(c.created, name)
-	return inDir(c.root, name, func(dir *os.Root) error {
-		c.addDirMode(dir)
-		return nil
+		return c.staging.rename(entry.temporary, dir, base)
 	})
 }
 
-// place replaces the entry with the file's name. A link is replaced, and its target is not.
-func (c *commit) place(file stagedFile) error {
-	return c.change(file.name, func(dir *os.Root, _ string) error { return c.move(file, dir) })
-}
-
-func (c *commit) move(file stagedFile, dir *os.Root) error {
-	if err := rename(c.staging, file.temporary, dir, path.Base(file.name)); err != nil {
-		return err
+// takeBack removes the added entries.
+func (c *commit) takeBack() {
+	for _, entry := range c.added {
+		for _, name := range entry.files {
+			if c.remove(name, false) == nil {
+				c.written--
+			}
+		}
+		for _, staged := range slices.Backward(entry.dirs) {
+			_ = c.remove(entry.name+staged[len(entry.temporary):], true)
+		}
 	}
-	c.stamps[file.name] = file.stamp
-	c.written++
-	return nil
 }
 
 // change calls fn with the directory of an entry, and the entry's name in it.
-func (c *commit) change(name string, fn func(dir *os.Root, base string) error) error {
-	err := inDir(c.root, path.Dir(name), func(dir *os.Root) error { return fn(dir, path.Base(name)) })
+func (c *commit) change(name string, fn func(dir *folder, base string) error) error {
+	dirName, base := split(name)
+	dir, err := c.dirs.at(dirName)
 	if err == nil {
-		c.touched[path.Dir(name)] = true
+		err = fn(dir, base)
+	}
+	if err == nil {
+		c.touched[dirName] = true
+		c.wire.expect()
 	}
 	return err
 }
 
-func (c *commit) remove(name string) error {
-	err := c.change(name, (*os.Root).Remove)
+func (c *commit) remove(name string, isDir bool) error {
+	err := c.change(name, func(dir *folder, base string) error { return dir.remove(base, isDir) })
 	if err == nil {
 		delete(c.touched, name)
-		delete(c.foundDirs, name)
 	}
 	return err
-}
-
-func (c *commit) removeCreated() {
-	for _, name := range slices.Backward(c.created) {
-		isFile := !c.foundDirs[name]
-		err := c.remove(name)
-		if err == nil && isFile {
-			c.written--
-		}
-	}
 }
 
 // prune deletes the planned files, and then the empty directories.
@@ -159,22 +148,36 @@ func (c *commit) prune() error {
 		return nil
 	}
 	for _, name := range c.deletes {
-		if err := c.remove(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := c.remove(name, false); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return c.failure("deleting", name, err)
 		}
 		c.deletedFiles++
 	}
 	for _, name := range slices.Backward(slices.Sorted(maps.Keys(c.foundDirs))) {
 		if !c.folders[name] {
-			_ = c.remove(name) // it stays if it still has entries
+			_ = c.remove(name, true) // it stays if it still has entries
 		}
 	}
 	return nil
 }
 
+// syncTouched makes the changed names durable. A directory may be on another file system.
 func (c *commit) syncTouched() error {
-	for name := range c.touched {
-		if err := inDir(c.root, name, syncDir); err != nil {
+	var device uint64
+	if len(c.touched) >= manySyncs {
+		device = c.root.localDevice()
+	}
+	if device != 0 {
+		if err := c.root.syncFileSystem(); err != nil {
+			return c.failure("syncing", ".", err)
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(c.touched)) {
+		dir, err := c.dirs.at(name)
+		if err == nil && (device == 0 || dir.localDevice() != device) {
+			err = dir.sync()
+		}
+		if err != nil {
 			return c.failure("syncing", name, err)
 		}
 	}

@@ -28,6 +28,8 @@ type Options struct {
 	Mode fs.FileMode
 	// TrackPending records each change in the directory until the caller calls ClearPending.
 	TrackPending bool
+	// Follow makes each Sync remember what lets the next one do less.
+	Follow bool
 }
 
 // dirMode returns the permission bits that the directories need.
@@ -43,7 +45,7 @@ type Dir struct {
 	client  *client.Client
 
 	// The directory, its metaDir and the lock in that are nil until the first Sync.
-	root, meta *os.Root
+	root, meta *folder
 	lock       *os.File
 
 	// stamps describes the files whose content is known, so that Sync need not read them again.
@@ -51,6 +53,15 @@ type Dir struct {
 	seed   maphash.Seed
 	// deleted has the files whose keys the cluster has confirmed to be absent.
 	deleted map[string]bool
+
+	// state has all keys, as of the last Sync. ttls has their TTLs in seconds, and invalid the
+	// errors of checkName, both by name.
+	state   client.PrefixState
+	ttls    map[string]int64
+	invalid map[string]error
+	// wire is intact only if each key of state has its file or is invalid, and no other program
+	// has changed the directory since.
+	wire tripwire
 }
 
 // New returns the Dir at a path, and does not access it yet. The client has the token with which
@@ -89,25 +100,25 @@ func (d *Dir) openLocked() (err error) {
 	if err := os.MkdirAll(d.path, d.options.dirMode()); err != nil {
 		return err
 	}
-	d.root, err = os.OpenRoot(d.path)
+	d.root, err = openFolder(d.path)
 	if err != nil {
 		return err
 	}
-	if err := d.root.Mkdir(metaDir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
+	if err := d.root.mkdir(metaDir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
-	d.meta, err = openChild(d.root, metaDir)
+	d.meta, err = d.root.child(metaDir)
 	if err != nil {
 		return fmt.Errorf("%s: %w", metaDir, err)
 	}
-	d.lock, err = d.meta.OpenFile(lockFile, os.O_CREATE|os.O_RDWR, 0o600)
+	d.lock, err = d.meta.openFile(lockFile, os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
 		return err
 	}
 	if err := lock(d.lock); err != nil {
 		return err
 	}
-	return d.meta.RemoveAll(stagingDir) // a killed process may have left it
+	return removeAll(d.meta, stagingDir) // a killed process may have left it
 }
 
 // Close releases the directory. Sync has synced all files, so an error here could lose nothing.
@@ -116,28 +127,36 @@ func (d *Dir) Close() {
 		unlock(d.lock)
 		_ = d.lock.Close()
 	}
-	for _, root := range []*os.Root{d.meta, d.root} {
-		if root != nil {
-			_ = root.Close()
+	for _, dir := range []*folder{d.meta, d.root} {
+		if dir != nil {
+			dir.close()
 		}
 	}
+	d.wire.disarm()
 	d.root, d.meta, d.lock = nil, nil, nil
 }
 
 // Sync makes the directory equal to a state, as far as the names of the keys allow. It creates and
-// locks the directory, or returns ErrBusy.
+// locks the directory, or returns ErrBusy. The state may have only the changes since the previous
+// one, even if that Sync has failed. Dir keeps and modifies the entries.
 //
 // If the disk is full or the context ends, Sync returns an error and the files are as before. After
 // other errors, some files may be new. Every file is complete at all times.
 func (d *Dir) Sync(ctx context.Context, state client.PrefixState) (Result, error) {
+	d.state.Merge(state)
 	if err := d.open(); err != nil {
 		return Result{}, err
 	}
-	u := &update{Dir: d, state: state}
-	if err := u.plan(ctx); err != nil {
-		return Result{}, err
+	u := &update{Dir: d, changed: state.Changed}
+	err := u.plan(ctx)
+	if err == nil {
+		err = u.write(ctx)
 	}
-	if err := u.write(ctx); err != nil {
+	if err != nil || u.doubt != "" || len(u.skipped) > len(d.invalid) {
+		d.wire.disarm()
+		u.forgetStaged()
+	}
+	if err != nil {
 		return Result{}, err
 	}
 	return u.result(), nil

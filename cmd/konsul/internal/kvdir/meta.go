@@ -1,11 +1,11 @@
 package kvdir
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
 	"maps"
-	"os"
 	"path"
 	"path/filepath"
 	"slices"
@@ -41,7 +41,7 @@ func (d *Dir) metaPath(name string) string { return filepath.Join(d.path, metaDi
 
 // readMeta returns the content of a file in metaDir; "" if it does not exist.
 func (d *Dir) readMeta(name string) (string, error) {
-	content, err := readFile(d.meta, name, maxMetaSize)
+	content, _, err := d.meta.readFile(name, maxMetaSize, nil)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return "", d.failure("reading", path.Join(metaDir, name), err)
 	}
@@ -55,13 +55,13 @@ func (d *Dir) writeMeta(name, content string) error {
 		return err
 	}
 	const temporary = "temporary"
-	_ = d.meta.Remove(temporary) // createFile fails if it still exists
-	_, err = createFile(d.meta, temporary, []byte(content), 0o600)
+	_ = d.meta.remove(temporary, false) // createMeta fails if it still exists
+	err = d.createMeta(temporary, content)
 	if err == nil {
-		err = d.meta.Rename(temporary, name)
+		err = d.meta.rename(temporary, d.meta, name)
 	}
 	if err == nil {
-		err = syncDir(d.meta)
+		err = d.meta.sync()
 	}
 	if err != nil {
 		return d.failure("writing", path.Join(metaDir, name), err)
@@ -69,8 +69,18 @@ func (d *Dir) writeMeta(name, content string) error {
 	return nil
 }
 
+func (d *Dir) createMeta(name, content string) error {
+	file, err := d.meta.openFile(name, createFlags, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = file.WriteString(content)
+	_, errMode := addMode(file, 0o600)
+	return cmp.Or(err, errMode, file.Sync(), file.Close())
+}
+
 func (d *Dir) hasMark(name string) bool {
-	_, err := d.meta.Lstat(name)
+	_, err := d.meta.lstat(name)
 	return err == nil
 }
 
@@ -80,12 +90,12 @@ func (d *Dir) setMark(name string, exists bool) (err error) {
 	switch {
 	case exists == d.hasMark(name):
 	case exists:
-		_, err = createFile(d.meta, name, nil, 0o600)
+		err = d.createMeta(name, "")
 		if err == nil {
-			err = syncDir(d.meta)
+			err = d.meta.sync()
 		}
 	default:
-		err = d.meta.Remove(name)
+		err = d.meta.remove(name, false)
 	}
 	if err != nil {
 		return d.failure("writing", path.Join(metaDir, name), err)
@@ -96,18 +106,22 @@ func (d *Dir) setMark(name string, exists bool) (err error) {
 // ClearPending records that the caller has acted on all changes. Call it after a successful Sync.
 func (d *Dir) ClearPending() error { return d.setMark(pendingFile, false) }
 
+// recordTTL sets the TTL that a key has left; 0 = none.
+func (u *update) recordTTL(name string, left time.Duration) {
+	seconds := int64((left + time.Second - 1) / time.Second)
+	u.ttlsChanged = u.ttlsChanged || seconds != u.ttls[name]
+	if seconds > 0 {
+		u.ttls[name] = seconds
+	} else {
+		delete(u.ttls, name)
+	}
+}
+
 // ttlLines returns the content of ttlFile.
 func (u *update) ttlLines() string {
-	seconds := map[string]int64{}
-	for key, entry := range u.state.Entries {
-		if entry.ExpiresIn > 0 {
-			roundedUp := (entry.ExpiresIn + time.Second - 1) / time.Second
-			seconds[strings.TrimPrefix(key, u.options.Prefix)] = int64(roundedUp)
-		}
-	}
 	var lines strings.Builder
-	for _, name := range slices.Sorted(maps.Keys(seconds)) {
-		fmt.Fprintf(&lines, ttlFormat, seconds[name], name)
+	for _, name := range slices.Sorted(maps.Keys(u.ttls)) {
+		fmt.Fprintf(&lines, ttlFormat, u.ttls[name], name)
 	}
 	return lines.String()
 }
@@ -122,13 +136,13 @@ type Metadata struct {
 
 // ReadMetadata returns the Metadata of a directory. It is zero if no pull has written there.
 func ReadMetadata(dir string) (Metadata, error) {
-	root, err := os.OpenRoot(dir)
-	if err != nil {
-		return Metadata{}, err
-	}
+	root, err := openFolder(dir)
 	d := &Dir{path: dir, root: root}
+	if err != nil {
+		return Metadata{}, d.failure("reading", ".", err)
+	}
 	defer d.Close()
-	d.meta, err = openChild(root, metaDir)
+	d.meta, err = root.child(metaDir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return Metadata{}, nil
 	}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"maps"
 	"path/filepath"
 	"runtime"
 	"strings"
@@ -63,37 +64,69 @@ func parents(name string) iter.Seq[string] {
 	}
 }
 
+// split returns the directory of a name, which is "." at the top, and the rest.
+func split(name string) (dir, base string) {
+	dir, base, isNested := strings.CutLast(name, "/")
+	if !isNested {
+		return ".", name
+	}
+	return dir, base
+}
+
+func isBelow(name, dir string) bool {
+	return len(name) > len(dir) && name[len(dir)] == '/' && strings.HasPrefix(name, dir)
+}
+
 // chooseNames divides the keys into wanted and skipped ones.
 func (u *update) chooseNames() {
 	u.wanted = make(map[string][]byte, len(u.state.Entries))
 	u.skipped = map[string]error{}
-	oldestBelow := map[string]uint64{} // by directory, the lowest CreateIndex of its keys
+	u.ttls, u.ttlsChanged = map[string]int64{}, true
 	for key, entry := range u.state.Entries {
 		name := strings.TrimPrefix(key, u.options.Prefix)
-		if err := u.checkName(name); err != nil {
-			u.skipped[name] = err
-			continue
-		}
-		u.wanted[name] = entry.Value
-		for parent := range parents(name) {
-			oldest, seen := oldestBelow[parent]
-			if !seen || entry.CreateIndex < oldest {
-				oldestBelow[parent] = entry.CreateIndex
-			}
+		u.recordTTL(name, entry.ExpiresIn)
+		u.choose(name, entry.Value)
+	}
+	u.invalid = maps.Clone(u.skipped)
+	u.findFolders()
+	for name := range u.folders {
+		if _, isFile := u.wanted[name]; isFile {
+			u.resolveConflicts()
+			u.findFolders()
+			return
 		}
 	}
-	u.resolveConflicts(oldestBelow)
+}
+
+func (u *update) choose(name string, value []byte) {
+	if err := u.checkName(name); err != nil {
+		u.skipped[name] = err
+	} else {
+		u.wanted[name] = value
+	}
+}
+
+func (u *update) findFolders() {
 	u.folders = map[string]bool{".": true}
 	for name := range u.wanted {
-		for parent := range parents(name) {
-			u.folders[parent] = true
+		for dir, _ := split(name); !u.folders[dir]; dir, _ = split(dir) {
+			u.folders[dir] = true
 		}
 	}
 }
 
 // resolveConflicts decides between keys such as "db" and "db/host". The older one gets the name, so
 // that a new key cannot displace the files of another writer.
-func (u *update) resolveConflicts(oldestBelow map[string]uint64) {
+func (u *update) resolveConflicts() {
+	oldestBelow := map[string]uint64{} // by directory, the lowest CreateIndex of its keys
+	for name := range u.wanted {
+		created := u.state.Entries[u.options.Prefix+name].CreateIndex
+		for parent := range parents(name) {
+			if oldest, seen := oldestBelow[parent]; !seen || created < oldest {
+				oldestBelow[parent] = created
+			}
+		}
+	}
 	for name, oldest := range oldestBelow {
 		entry, isKey := u.state.Entries[u.options.Prefix+name]
 		if isKey && oldest <= entry.CreateIndex {

@@ -1,84 +1,109 @@
 package kvdir
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
-	"syscall"
 )
 
-// An os.Root follows the links that stay within it, such as one to .git. The functions in this file
-// follow none: they compare what they have opened with the entry of that name.
+// An os.Root follows the links that stay within it, such as one to .git. A folder is an open
+// directory whose methods take the name of one entry, and follow no link. Each system has its own.
 
 var (
 	errNotDir  = errors.New("a link or a file is in the place of a directory")
 	errNotFile = errors.New("it is not a regular file")
 )
 
-// openChild opens a directory in parent.
-func openChild(parent *os.Root, name string) (*os.Root, error) {
-	named, err := parent.Lstat(name)
-	if err != nil {
-		return nil, err
+// attributes describes an entry of a folder.
+type attributes struct {
+	size     int64
+	modified int64 // in nanoseconds since 1970
+	mode     fs.FileMode
+}
+
+func attributesOf(info fs.FileInfo) attributes {
+	return attributes{info.Size(), info.ModTime().UnixNano(), info.Mode()} //nolint:forbidigo // a date
+}
+
+// cursor keeps the directories of one path open. So a walk through sorted names opens each
+// directory once, however deep it is.
+type cursor struct {
+	root *folder
+	// enter opens the directory base in parent. name is its path below root.
+	enter func(parent *folder, base, name string) (*folder, error)
+	path  []openDir
+}
+
+type openDir struct {
+	*folder
+	name string
+}
+
+func newCursor(root *folder) *cursor {
+	enter := func(parent *folder, base, _ string) (*folder, error) { return parent.child(base) }
+	return &cursor{root: root, enter: enter}
+}
+
+// at returns the directory with a relative name. It is valid until the next call.
+func (c *cursor) at(name string) (*folder, error) {
+	dir, next := c.root, 0 // name[next:] is below dir
+	for len(c.path) > 0 {
+		last := c.path[len(c.path)-1]
+		if name == last.name || isBelow(name, last.name) {
+			dir, next = last.folder, len(last.name)+1
+			break
+		}
+		last.close()
+		c.path = c.path[:len(c.path)-1]
 	}
-	if !named.IsDir() {
-		return nil, errNotDir
-	}
-	dir, err := parent.OpenRoot(name + "/.") // without the dot, it would block on a FIFO
-	if err != nil {
-		return nil, err
-	}
-	opened, err := dir.Stat(".")
-	if err != nil || !os.SameFile(named, opened) {
-		_ = dir.Close()
-		return nil, errNotDir
+	for name != "." && next < len(name) {
+		base, _, _ := strings.Cut(name[next:], "/")
+		next += len(base) + 1
+		child, err := c.enter(dir, base, name[:next-1])
+		if err != nil {
+			return nil, err
+		}
+		dir = child
+		c.path = append(c.path, openDir{child, name[:next-1]})
 	}
 	return dir, nil
 }
 
-// inDir calls fn with the directory that has a relative name.
-func inDir(root *os.Root, name string, fn func(*os.Root) error) error {
-	if name == "." {
-		return fn(root)
-	}
-	first, rest, hasMore := strings.Cut(name, "/")
-	if !hasMore {
-		rest = "."
-	}
-	child, err := openChild(root, first)
-	if err != nil {
-		return err
-	}
-	defer child.Close()
-	return inDir(child, rest, fn)
-}
+// close closes all directories but the root. The cursor stays usable.
+func (c *cursor) close() { _, _ = c.at(".") }
 
-// readFile returns the content of a regular file in dir, which must have at most limit bytes.
-func readFile(dir *os.Root, name string, limit int64) ([]byte, error) {
-	named, err := dir.Lstat(name)
-	if err != nil {
-		return nil, err
-	}
-	if !named.Mode().IsRegular() {
+// room returns memory for the content of a file, which must be regular and have at most limit
+// bytes. It uses buffer if that is large enough.
+func (a attributes) room(limit int64, buffer []byte) ([]byte, error) {
+	if !a.mode.IsRegular() {
 		return nil, errNotFile
 	}
-	file, err := dir.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0) // it may be a FIFO by now
-	if err != nil {
-		return nil, err
-	}
-	defer file.Close()
-	opened, err := file.Stat()
-	if err != nil || !opened.Mode().IsRegular() || !os.SameFile(named, opened) {
-		return nil, errNotFile
-	}
-	if opened.Size() > limit {
+	if a.size > limit {
 		return nil, fmt.Errorf("it has more than %d bytes", limit)
 	}
-	return io.ReadAll(io.LimitReader(file, limit))
+	return slices.Grow(buffer[:0], int(a.size))[:a.size], nil
+}
+
+// removeAll removes an entry of dir, and everything below it.
+func removeAll(dir *folder, name string) error {
+	child, err := dir.child(name)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return dir.remove(name, !errors.Is(err, errNotDir))
+	}
+	entries, err := child.list()
+	for _, entry := range entries {
+		err = cmp.Or(err, removeAll(child, entry.Name()))
+	}
+	child.close()
+	return cmp.Or(err, dir.remove(name, true))
 }
 
 // failure returns an error with the quoted path, because a name may have control characters.

@@ -22,9 +22,9 @@ func TestALinkThatReplacesADirectoryIsNotFollowed(t *testing.T) {
 	require.NoError(t, os.MkdirAll(in(".git/hooks"), 0o700))
 	require.NoError(t, os.Symlink(".git", in("link")))
 	require.NoError(t, unix.Mkfifo(in("fifo"), 0o600))
-	root, err := os.OpenRoot(path)
+	root, err := openFolder(path)
 	require.NoError(t, err)
-	defer root.Close()
+	defer root.close()
 
 	var attacker sync.WaitGroup
 	ctx, cancel := context.WithCancel(t.Context())
@@ -38,7 +38,9 @@ func TestALinkThatReplacesADirectoryIsNotFollowed(t *testing.T) {
 		}
 	})
 	for range 300_000 {
-		err := inDir(root, "sub/hooks", func(*os.Root) error { return nil })
+		dirs := newCursor(root)
+		_, err := dirs.at("sub/hooks")
+		dirs.close()
 		require.Error(t, err, "a directory in .git was opened")
 	}
 }

@@ -6,12 +6,14 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-
-	"github.com/neogan74/konsul/client"
 )
 
 // maxNamed bounds the keys that Result.Problems names.
 const maxNamed = 100
+
+// alwaysScanned is the number of keys up to which each Sync compares all files. That takes a few
+// milliseconds, and also finds the edits that a tripwire misses.
+const alwaysScanned = 1000
 
 var (
 	errStaleFolder = errors.New("a directory has its name; remove the directory, or use --prune")
@@ -32,7 +34,9 @@ type Result struct {
 // update is one Sync. All names are relative to the directory, and have slashes.
 type update struct {
 	*Dir
-	state client.PrefixState
+	// changed has the keys that have changed since the last Sync; nil = any. If the plan is only
+	// for these, the fields below leave out the other keys and their files, except for skipped.
+	changed map[string]bool
 
 	// wanted has the values of the files that should exist, and folders has their directories.
 	wanted  map[string][]byte
@@ -52,15 +56,22 @@ type update struct {
 	// doubt, if not empty, says why missing keys do not count as deleted.
 	doubt string
 
+	ttlsChanged bool
+	buffer      []byte // for the content of a file
+
 	written int
 	pending bool
 }
 
+func (u *update) isLarge() bool { return len(u.state.Entries) > alwaysScanned }
+
 // plan compares the directory with the state. It changes no file.
 func (u *update) plan(ctx context.Context) error {
-	u.chooseNames()
-	if err := u.scan(ctx); err != nil {
-		return err
+	if u.changed == nil || !u.isLarge() || !u.wire.intact() || !u.scanChanged(u.changed) {
+		u.chooseNames()
+		if err := u.scan(ctx); err != nil {
+			return err
+		}
 	}
 	if err := u.planDeletes(ctx); err != nil {
 		return err
