@@ -83,6 +83,8 @@ type Server struct {
 	metrics    *nodeMetrics
 	allowDebug bool
 
+	startWarnings []string
+
 	// The parts, in the order of their start. A part is nil until it has started.
 	listener    net.Listener
 	local       *localListener // for client
@@ -160,6 +162,8 @@ func newServer(cfg Config) (*Server, error) {
 		revision:   cfg.Revision,
 		metrics:    &nodeMetrics{Registry: cfg.Metrics},
 		allowDebug: cfg.AllowDebug,
+
+		startWarnings: startWarnings(options),
 	}, nil
 }
 

@@ -6,14 +6,14 @@ import (
 	"slices"
 )
 
-// logConfigWarnings warns about options that put data at risk.
+// logConfigWarnings warns about options and limits that put data at risk.
 func (s *Server) logConfigWarnings() {
 	if s.cfg.InMemory() {
 		s.log.Warn("all data is in memory and is lost when this node stops (persistence.enabled, persistence.type)")
 	} else if !s.cfg.Persistence.SyncWrites {
 		s.log.Warn("sync_writes is off: a power cut can lose acknowledged writes (persistence.sync_writes)")
 	}
-	for _, warning := range configWarnings(s.cfg) {
+	for _, warning := range s.startWarnings {
 		s.log.Warn(warning)
 	}
 	if s.cfg.BackupsWithData() {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/server/config"
 )
@@ -33,10 +34,19 @@ const unknownFirstToken = "the secret that this node has read from %s (acl.boots
 	"this cluster: put a management token into the file or remove the option, and restart the node; " +
 	"if you have no such token, see docs/guides/tokens.md#replace-a-lost-management-token"
 
+// fewFiles is for the log and GET /health of a node whose limit of open files is below minFiles.
+const fewFiles = "this node may open only %d files, so it accepts at most %d connections, " +
+	"and a large store can run out of files: raise the hard limit to 32768 or more " +
+	"(ulimit -Hn, LimitNOFILE of the systemd unit, or docker run --ulimit nofile), and restart the node"
+
+// minFiles is about half of what docs/guides/sizing.md advises. It is enough for 6,400 watches and
+// 32 GB of data.
+const minFiles = 16_000
+
 // warnings returns the warnings of GET /health.
 func (s *Server) warnings() []string {
 	tokens, _ := s.store.FSM().ACL()
-	return slices.Concat(configWarnings(s.cfg), s.tokenWarnings(tokens), s.expiry.Warnings())
+	return slices.Concat(s.startWarnings, s.tokenWarnings(tokens), s.expiry.Warnings())
 }
 
 // tokenWarnings describes the conflicts between the cluster's tokens and this node's configuration.
@@ -77,12 +87,15 @@ func (s *Server) logTokenWarnings(ctx context.Context) {
 	}
 }
 
-// configWarnings returns the warnings that depend on the configuration only.
-func configWarnings(cfg *config.Result) []string {
+// startWarnings returns the warnings that only a restart can end.
+func startWarnings(cfg *config.Result) (all []string) {
 	if cfg.PeerOpen() {
-		return []string{openWarning}
+		all = append(all, openWarning)
 	}
-	return nil
+	if files := fair.MaxFiles(); files < minFiles {
+		all = append(all, fmt.Sprintf(fewFiles, files, fair.MaxConnections()))
+	}
+	return all
 }
 
 // registerOpen registers a metric for openWarning.

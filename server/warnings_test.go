@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"syscall"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -30,6 +31,22 @@ func TestWarningsAboutAnOpenRaftPort(t *testing.T) {
 	n.logs(openWarning)
 	require.Contains(t, n.body("/health"), openWarning)
 	require.Contains(t, n.body("/metrics"), "\nkonsul_peer_plaintext_allowed 1\n")
+}
+
+func TestWarningsAboutFewOpenFiles(t *testing.T) {
+	var was syscall.Rlimit
+	require.NoError(t, syscall.Getrlimit(syscall.RLIMIT_NOFILE, &was))
+	defer syscall.Setrlimit(syscall.RLIMIT_NOFILE, &was)
+	require.NoError(t, syscall.Setrlimit(syscall.RLIMIT_NOFILE, &syscall.Rlimit{Cur: 1024, Max: was.Max}))
+	n := start(t, quickElection, "--data-dir="+t.TempDir())
+	defer n.stop()
+	const warning = "this node may open only 1024 files, so it accepts at most 512 connections"
+	n.logs(warning)
+	require.Contains(t, n.body("/health"), warning)
+
+	if syscall.Setrlimit(syscall.RLIMIT_NOFILE, &syscall.Rlimit{Cur: minFiles, Max: was.Max}) == nil {
+		require.Empty(t, startWarnings(n.cfg))
+	}
 }
 
 // A node without acl.enabled in a cluster with tokens is a way around them.
