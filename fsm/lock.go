@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/logformat"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
@@ -276,6 +277,10 @@ func validToken(tx *entryTx, key []byte, kv *record.KV) (uint64, error) {
 	return kv.LockIndex, nil
 }
 
+// heldKeyWork is what counting a held key adds to the bytes of an entry's work. So an entry counts
+// the keys of a full session about eight times at most.
+const heldKeyWork = command.MaxStoredBytes / command.MaxSessionKeys / 8
+
 // recountHeld makes a session's count of keys exact. It may be too high after a deletion by
 // prefix, which does not read the keys. That matters only at the limit.
 func recountHeld(tx *entryTx, ses *record.Session) error {
@@ -287,7 +292,11 @@ func recountHeld(tx *entryTx, ses *record.Session) error {
 	if err != nil {
 		return fmt.Errorf("counting the keys of session %q: %w", ses.Id, err)
 	}
-	return nil
+	format, err := readFormat(tx)
+	if format >= logformat.V7 {
+		tx.work.add(0, int(ses.Held)*heldKeyWork)
+	}
+	return err
 }
 
 func hold(tx *entryTx, ses *record.Session, key []byte) error {

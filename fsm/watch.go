@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/neogan74/konsul/fsm/watch"
+	"github.com/neogan74/konsul/internal/persistence/history"
 )
 
 type (
@@ -36,6 +37,11 @@ func (f *FSM) Subscribe(filter Filter, from uint64) (*Subscription, error) {
 // WaitChange waits for a matching change at an index above after; see [watch.Hub.WaitChange].
 func (f *FSM) WaitChange(ctx context.Context, after uint64, filters ...Filter) error {
 	return f.hub.WaitChange(ctx, after, filters...)
+}
+
+// Recent returns the matching changes that are still in memory; see [watch.Hub.Recent].
+func (f *FSM) Recent(filter Filter, after uint64) (changes []history.Change, last uint64, found bool) {
+	return f.hub.Recent(filter, after)
 }
 
 // EndWatches ends all open and future subscriptions and calls of WaitChange with err.

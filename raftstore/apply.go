@@ -132,6 +132,7 @@ func (w *writer) applyRest(ctx context.Context, p *Proposal, first *command.Resu
 	p.CheckClient = nil
 	total := proto.CloneOf(first)
 	for pause := time.Duration(0); total.More; {
+		w.db.History().GiveWay(ctx)
 		if err := sleep.For(ctx, pause); err != nil {
 			return nil, Unknown(fmt.Errorf("the command was applied in part: %w", err))
 		}

@@ -78,5 +78,8 @@ func (q *proposalQueue) proposeTick(term uint64, due int64) (more bool, err erro
 	if now, ok := q.clock.At(term); ok && due <= now && res.Count > 0 {
 		q.metrics.late(time.Duration(now - due))
 	}
+	if res.More {
+		q.db.History().GiveWay(q.stopping)
+	}
 	return res.More, nil
 }

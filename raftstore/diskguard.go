@@ -29,6 +29,9 @@ const (
 var errHotKey = fmt.Errorf("%w: a record is overwritten faster than this node can drop its old versions: "+
 	"write it less often", ErrOverloaded)
 
+var errSweeping = fmt.Errorf("%w: this node is still removing the keys of thousands of deleted prefixes: "+
+	"try again in a few seconds, or delete their common folder instead", ErrOverloaded)
+
 // diskGuard keeps the disks of this node and of a majority from filling up, and moves leadership
 // away from a full or slow disk.
 type diskGuard struct {
@@ -43,11 +46,15 @@ type diskGuard struct {
 
 // admit returns an error if this node may not accept a command, as the leader or to forward it.
 // While its own disk or a majority's is full, it accepts only commands that do not grow the state.
-// It also refuses to overwrite a record whose versions are at their bound (mvcc.History.KeyMemory).
+// It also refuses to overwrite a record whose versions are at their bound (mvcc.History.KeyMemory),
+// and to delete a prefix while too many wait for the sweeper.
 // Errors: ErrDiskFull, ErrOverloaded.
 func (g *diskGuard) admit(data []byte) error {
 	if over := g.db.HotKeys(); over != nil && command.Overwrites(data, over) {
 		return errHotKey
+	}
+	if g.db.Store().SweeperIsBehind() && command.DeletesPrefix(data) {
+		return errSweeping
 	}
 	if err := g.disk.Admit(data); err != nil {
 		return err

@@ -3,7 +3,7 @@ package watch
 import (
 	"slices"
 
-	"github.com/neogan74/konsul/internal/persistence/history"
+	"github.com/neogan74/konsul/internal/persistence/keys"
 )
 
 // watchIndex finds the watchers of a key: one map lookup for the key
@@ -108,13 +108,16 @@ func (x *watchIndex) notify(stored []byte, index uint64) {
 	}
 }
 
-// notifyPrefix wakes the watchers that a deletion by prefix may affect.
-func (x *watchIndex) notifyPrefix(c *history.Change) {
-	for _, m := range []map[string]*bucket{x.exact, x.prefixes} {
-		for _, b := range m {
-			if len(b.watchers) > 0 && b.watchers[0].affectedBy(c) {
-				b.notify(c.Index)
-			}
+// notifyPrefixes wakes the watchers that an entry's deletion of stored prefixes may affect.
+func (x *watchIndex) notifyPrefixes(deleted keys.Prefixes, index uint64) {
+	for _, b := range x.exact {
+		if len(b.watchers) > 0 && deleted.Covers(b.watchers[0].stored) {
+			b.notify(index)
+		}
+	}
+	for _, b := range x.prefixes {
+		if len(b.watchers) > 0 && deleted.Overlaps(b.watchers[0].stored) {
+			b.notify(index)
 		}
 	}
 }

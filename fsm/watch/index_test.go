@@ -5,7 +5,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 )
 
@@ -45,7 +44,7 @@ func TestAChangeWakesOnlyItsWatchers(t *testing.T) {
 
 func TestTheDeletionOfAPrefixWakesWatchersAboveAndBelowIt(t *testing.T) {
 	index, watchers := indexOf()
-	index.notifyPrefix(&history.Change{Key: keys.KVKey([]byte("a/12")), Prefix: true, Index: 7})
+	index.notifyPrefixes(keys.Prefixes{[]byte("kv:a/0"), []byte("kv:a/12"), []byte("kv:c/")}, 7)
 	require.ElementsMatch(t, []string{"key a/12", "prefix a/", "prefix a/ 2", "all keys"}, woken(watchers))
 }
 

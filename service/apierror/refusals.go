@@ -28,7 +28,7 @@ func OfResult(m proto.Message, res *command.Result) error {
 		return errIdempotencyFull
 	case command.Result_RESULT_TOO_LARGE:
 		if res.Limit > 0 {
-			return TooLarge("the stored values that this transaction compares or releases are", int(res.Limit))
+			return TooLarge("the stored values and locks that this transaction reads are", int(res.Limit))
 		}
 		return TooLarge("the values this transaction would return are", command.MaxResultBytes)
 	}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"slices"
 
 	"github.com/neogan74/konsul/internal/persistence/changelog"
 	"github.com/neogan74/konsul/internal/persistence/keys"
@@ -19,7 +18,7 @@ type Commit struct {
 	Writes []Write
 	// Ranges are prefixes of users' keys that the entry at RangeAt, the last one, has deleted.
 	// The history reads their keys from the engine.
-	Ranges  [][]byte
+	Ranges  keys.Prefixes
 	RangeAt uint64
 	// RangeAnnotation is the annotation of that entry.
 	RangeAnnotation *record.Annotation
@@ -43,13 +42,16 @@ type Record struct {
 	Omitted int
 }
 
-func (r Record) size() int { return len(r.Value) + r.Omitted }
-
-// queuedBytes returns how much c counts toward the bounds of the queue.
+// queuedBytes returns how much c counts toward the bounds of the queue. A replaced record that is
+// not in memory does not count, like those of a deleted prefix: otherwise one entry that deletes a
+// thousand large values would make all later ones wait for their copy.
 func (c Commit) queuedBytes() (size int64) {
 	for i := range c.Writes {
 		w := &c.Writes[i]
-		size += int64(len(w.Key) + w.Before.size() + w.After.size() + queuedWriteBytes)
+		size += int64(len(w.Key) + len(w.Before.Value) + len(w.After.Value) + w.After.Omitted + queuedWriteBytes)
+	}
+	for _, prefix := range c.Ranges {
+		size += int64(len(prefix) + queuedWriteBytes)
 	}
 	if c.RangeAt > 0 {
 		size += wakeBytes
@@ -100,10 +102,8 @@ func (s *changeSource) addRanges(c Commit) error {
 	for _, prefix := range c.Ranges {
 		prefixes = append(prefixes, keys.KVKey(prefix))
 	}
-	slices.SortFunc(prefixes, bytes.Compare)
-	deleted := func(key []byte) bool { return keys.OwnedByAny(key, c.Ranges) }
 	for _, prefix := range append(prefixes, []byte(keys.HeldPrefix)) {
-		err := s.h.engine.Records(c.RangeAt-1, prefix, deleted, func(key, old []byte) error {
+		err := s.h.engine.Records(c.RangeAt-1, prefix, c.Ranges.Owns, func(key, old []byte) error {
 			return s.addDeleted(Write{
 				Index: c.RangeAt, Key: bytes.Clone(key), Before: Record{Value: bytes.Clone(old)},
 				Annotation: c.RangeAnnotation, DeletedPrefix: len(prefix),

@@ -115,3 +115,26 @@ func TestATimeIsFoundAfterTheClockSteppedBack(t *testing.T) {
 		require.Equal(t, want, got)
 	}
 }
+
+func TestDeletingLargeValuesMakesNoWriteWait(t *testing.T) {
+	var deletions, rewrites Commit
+	for range keys.MaxOps {
+		large := Record{Omitted: keys.MaxValueLen}
+		deletions.Writes = append(deletions.Writes, Write{Before: large})
+		rewrites.Writes = append(rewrites.Writes, Write{Before: large, After: large})
+	}
+	require.Less(t, deletions.queuedBytes(), int64(maxQueuedBytes/100))
+	require.Greater(t, rewrites.queuedBytes(), int64(maxQueuedBytes), "new data must not outrun the recorder")
+}
+
+func TestALongJobGivesWayToTheRecorder(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		e := openTest(t, Options{Root: t.TempDir()})
+		put(t, e, 1, "kv:a", "small")
+		e.GiveWay(t.Context())
+		require.Zero(t, e.Recorded(), "it has not waited")
+		put(t, e, 2, "kv:a", string(make([]byte, giveWayBytes)))
+		e.GiveWay(t.Context())
+		require.EqualValues(t, 2, e.Recorded())
+	})
+}

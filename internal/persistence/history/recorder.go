@@ -35,6 +35,9 @@ const (
 	wakeBytes   = 256 << 10
 	// maxQueuedBytes makes a commit wait for the recorder.
 	maxQueuedBytes = 64 << 20
+	// GiveWay waits above giveWayBytes, for at most giveWayTime.
+	giveWayBytes = maxQueuedBytes / 4
+	giveWayTime  = 250 * time.Millisecond
 	// queuedWriteBytes estimates the memory of a queued write, besides its key and records.
 	queuedWriteBytes = 192
 	// recordAttempts is how often a write is tried, once in recordEvery. A single node cannot fill
@@ -119,6 +122,20 @@ func (h *History) Wait(ctx context.Context, index uint64) error {
 		case <-h.closing.Done():
 			return context.Cause(h.closing)
 		}
+	}
+}
+
+// GiveWay waits briefly if the recorder is behind. Call it between the entries of a long job, such
+// as the end of a session with gigabytes of values: a full queue would make every write wait.
+func (h *History) GiveWay(ctx context.Context) {
+	r := &h.recorder
+	r.mu.Lock()
+	behind, queued := r.bytes > giveWayBytes, r.queued
+	r.mu.Unlock()
+	if behind {
+		ctx, cancel := context.WithTimeout(ctx, giveWayTime)
+		defer cancel()
+		_ = h.Wait(ctx, queued) // the job continues in any case
 	}
 }
 

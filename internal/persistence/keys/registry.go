@@ -2,7 +2,6 @@ package keys
 
 import (
 	"bytes"
-	"slices"
 	"strings"
 )
 
@@ -195,10 +194,4 @@ func Owner(stored []byte) (key []byte, ok bool) {
 		return key, ok
 	}
 	return nil, false
-}
-
-// OwnedByAny reports whether a stored key belongs to a user's key with one of the prefixes.
-func OwnedByAny(stored []byte, prefixes [][]byte) bool {
-	key, ok := Owner(stored)
-	return ok && slices.ContainsFunc(prefixes, func(prefix []byte) bool { return bytes.HasPrefix(key, prefix) })
 }

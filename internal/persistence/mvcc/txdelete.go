@@ -3,7 +3,6 @@ package mvcc
 import (
 	"bytes"
 	"cmp"
-	"slices"
 	"sort"
 
 	"github.com/neogan74/konsul/internal/persistence/keys"
@@ -14,8 +13,10 @@ import (
 // reads each key of the state before it once. Otherwise the cost of an entry would be the number of
 // its operations times the number of keys.
 type prefixes struct {
-	// gone are the prefixes deleted, in byte order; none is a prefix of another.
-	gone [][]byte
+	// gone are the stored prefixes that were deleted.
+	gone keys.Prefixes
+	// budget is what the entry may still read to delete keys one by one; nil before the first time.
+	budget *store.Budget
 	// set are the cells that the entry has written a value to.
 	set []*cell
 	// before are the cells that earlier entries of the Update wrote, in byte order.
@@ -48,35 +49,15 @@ func (t *Tx) earlier(prefix []byte) []*cell {
 	return p.before[from:to]
 }
 
-// covering returns the deleted prefix that key starts with; nil if there is none.
-func (p *prefixes) covering(key []byte) []byte {
-	i := sort.Search(len(p.gone), func(i int) bool { return bytes.Compare(p.gone[i], key) > 0 })
-	if i > 0 && bytes.HasPrefix(key, p.gone[i-1]) {
-		return p.gone[i-1]
-	}
-	return nil
-}
-
-// add adds a prefix that covering does not find; it replaces the prefixes that begin with it.
-func (p *prefixes) add(prefix []byte) {
-	from, found := slices.BinarySearchFunc(p.gone, prefix, bytes.Compare)
-	if found {
-		return
-	}
-	to := from
-	for to < len(p.gone) && bytes.HasPrefix(p.gone[to], prefix) {
-		to++
-	}
-	p.gone = slices.Replace(p.gone, from, to, bytes.Clone(prefix))
-}
-
-// An entry deletes the keys of a prefix one by one if it finds them all within Options.RangeAfter
-// versions and rangeAfterBytes. Otherwise it leaves a range tombstone. The state is the same either
-// way, so replicas may differ in this.
+// An entry deletes the keys of its prefixes one by one until it has read Options.RangeAfter keys
+// or rangeAfterBytes in all. For the other prefixes it leaves range tombstones. The state is the
+// same either way, so replicas may differ in this, and so may a replay.
 const (
 	defaultRangeAfter = 256
 	rangeAfterBytes   = 1 << 20
 )
+
+func (t *Tx) rangeAfter() int { return cmp.Or(t.u.db.opts.RangeAfter, defaultRangeAfter) }
 
 // DeleteRange removes every user's key with prefix, however many there are, and with them their
 // entries in the index of deadlines and the holds of sessions. Its time and memory are bounded.
@@ -91,20 +72,23 @@ func (t *Tx) DeleteRange(prefix []byte) error {
 		return err
 	}
 	t.remove(own)
-	if t.prefixes.covering(stored) != nil {
+	p := &t.prefixes
+	if p.gone.Covers(stored) {
 		return nil // only the entry's own writes can be left there
 	}
-	few, all, err := t.listIfFew(stored)
+	if p.budget == nil {
+		p.budget = &store.Budget{Keys: t.rangeAfter(), Bytes: rangeAfterBytes}
+	}
+	few, all, err := t.listIfFew(stored, p.budget)
 	switch {
 	case err != nil:
 		return err
 	case all:
 		t.remove(few)
 	default:
-		t.ranges = slices.DeleteFunc(t.ranges, func(longer []byte) bool { return bytes.HasPrefix(longer, prefix) })
-		t.ranges = append(t.ranges, bytes.Clone(prefix))
+		t.ranges.Add(prefix)
 	}
-	t.prefixes.add(stored)
+	p.gone.Add(stored)
 	return nil
 }
 
@@ -134,19 +118,18 @@ func (t *Tx) writtenUnder(prefix []byte) (own []keys.Refs, err error) {
 }
 
 // listIfFew lists the keys under a stored prefix that existed before the entry and still exist, if
-// that takes little work; all reports whether the list is complete.
-func (t *Tx) listIfFew(prefix []byte) (few []keys.Refs, all bool, err error) {
+// the budget allows it; all reports whether the list is complete.
+func (t *Tx) listIfFew(prefix []byte, budget *store.Budget) (few []keys.Refs, all bool, err error) {
 	defer func() {
 		if err != nil {
 			t.u.Fail(err)
 		}
 	}()
-	most := cmp.Or(t.u.db.opts.RangeAfter, defaultRangeAfter)
-	all, err = t.u.disk.WalkFew(prefix, most, rangeAfterBytes, func(item store.Item) error {
+	all, err = t.u.disk.WalkFew(prefix, budget, func(item store.Item) error {
 		if t.changedInUpdate(t.u.cell(item.Key())) || t.hides(item.Key()) {
 			return nil
 		}
-		return item.Record(func(value []byte) error {
+		return item.Head(func(value []byte) error {
 			refs, err := keys.RefsOf(bytes.Clone(item.Key()), value)
 			few = append(few, refs)
 			return err
@@ -169,9 +152,7 @@ func (t *Tx) listIfFew(prefix []byte) (few []keys.Refs, all bool, err error) {
 }
 
 // hides reports whether a range tombstone of this entry deletes the earlier record of a stored key.
-func (t *Tx) hides(stored []byte) bool {
-	return len(t.ranges) > 0 && keys.OwnedByAny(stored, t.ranges)
-}
+func (t *Tx) hides(stored []byte) bool { return t.ranges.Owns(stored) }
 
 // applyRanges makes the entry's writes count as if no key had existed under its range tombstones:
 // the sweeper counts and deletes the keys that did.

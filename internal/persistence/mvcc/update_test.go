@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/store"
 	"github.com/neogan74/konsul/internal/testkit"
@@ -162,4 +164,19 @@ func TestScanStartsAndStops(t *testing.T) {
 	if err != nil || counts != (store.Counts{Keys: 3, Services: 1}) {
 		t.Fatal(counts, err)
 	}
+}
+
+// Entries that only compare keys write nothing, but their Update keeps what they have read.
+func TestReadsFillAnUpdate(t *testing.T) {
+	t.Parallel()
+	db := openTest(t, Options{InMemory: true})
+	u := db.NewUpdate(1)
+	index := uint64(0)
+	for ; !u.Full(); index++ {
+		require.Less(t, len(u.cells), 20_000)
+		_, _, err := u.At(index + 1).Get(fmt.Append(nil, "kv:", index))
+		require.NoError(t, err)
+	}
+	_, err := u.Commit(index)
+	require.NoError(t, err)
 }

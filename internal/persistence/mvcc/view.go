@@ -103,7 +103,7 @@ func (v *View) read(key []byte) (state cached, record []byte, err error) {
 	if hit && state.omitted == 0 && v.engine.Damage() == nil {
 		return state, state.value, nil
 	}
-	return v.engine.fetch(&v.disk, key)
+	return v.engine.fetch(key, v.disk.Index(), v.disk.Get)
 }
 
 // KV reads a user's key; ErrKeyNotFound if it is absent. The bytes of the value are shared, so the

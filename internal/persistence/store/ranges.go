@@ -85,6 +85,17 @@ func (r *ranges) anyBetween(after, upTo uint64) bool {
 // HasRanges reports whether a range tombstone above one index and up to another is not swept yet.
 func (d *Dir) HasRanges(after, upTo uint64) bool { return d.ranges.Load().anyBetween(after, upTo) }
 
+// maxRanges is the number of range tombstones from which a node accepts no deletion of a prefix.
+// Each change copies their list, and state.json has their prefixes.
+const maxRanges = 4096
+
+// SweeperIsBehind reports whether deletions of prefixes should be refused until the sweeper has
+// finished earlier ones.
+func (s *Store) SweeperIsBehind() bool {
+	r := s.Live().ranges.Load()
+	return r != nil && len(r.list) >= maxRanges
+}
+
 // changeRanges replaces the list of range tombstones.
 func (d *Dir) changeRanges(change func(list []rangeTombstone) []rangeTombstone) {
 	d.rangeMu.Lock()
@@ -107,16 +118,24 @@ func (d *Dir) changeRanges(change func(list []rangeTombstone) []rangeTombstone) 
 
 // addRanges adds the range tombstones of an entry. The caller has written the entry's other
 // changes and updated the empty ranges, and publishes the entry afterwards.
-func (d *Dir) addRanges(index uint64, prefixes [][]byte) {
+func (d *Dir) addRanges(index uint64, prefixes keys.Prefixes) {
 	d.changeRanges(func(list []rangeTombstone) []rangeTombstone {
-		for _, prefix := range prefixes {
-			// After a replay the sweep and the count start again.
-			same := func(x rangeTombstone) bool { return x.Index == index && bytes.Equal(x.Prefix, prefix) }
-			if slices.ContainsFunc(list, same) {
-				list = slices.DeleteFunc(list, same)
-			} else {
-				d.pinUnpublished(index - 1)
+		// After a replay the sweep and the count start again.
+		pinned := 0
+		list = slices.DeleteFunc(list, func(x rangeTombstone) bool {
+			if x.Index != index {
+				return false
 			}
+			_, same := slices.BinarySearchFunc(prefixes, x.Prefix, bytes.Compare)
+			if same {
+				pinned++
+			}
+			return same
+		})
+		for range len(prefixes) - pinned {
+			d.pinUnpublished(index - 1)
+		}
+		for _, prefix := range prefixes {
 			d.rangeID++
 			list = append(list, rangeTombstone{
 				id:        d.rangeID,

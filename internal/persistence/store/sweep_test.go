@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/hashicorp/go-hclog"
+	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
@@ -123,4 +124,24 @@ func TestTheSweeperTriesAgain(t *testing.T) {
 	if err := errors.Join(os.RemoveAll(obstacle), s.WaitSwept(testkit.Context(t))); err != nil {
 		t.Fatal(err)
 	}
+}
+
+func TestTheRangeTombstonesOfAnEntryEndTogether(t *testing.T) {
+	t.Parallel()
+	s := openTest(t, Options{InMemory: true, Badger: small, NoSweeper: true})
+	put(t, s, 1, "kv:0007/a", string(keys.EmptyRecord()))
+	writes, effects := write(t, s, 2)
+	effects.RangeAt = 2
+	for i := range maxRanges {
+		effects.Ranges.Add(fmt.Appendf(nil, "%04d/", i))
+	}
+	for range 2 { // the second is a replay
+		s.Live().Finish(writes, effects)
+	}
+	s.Live().Publish(2)
+	require.True(t, s.SweeperIsBehind())
+	require.NoError(t, s.Sweep())
+	require.False(t, s.SweeperIsBehind())
+	require.Zero(t, s.Live().Counts().Keys)
+	require.Empty(t, s.Live().pins, "the watermark is free")
 }
