@@ -319,9 +319,10 @@ func TestSessionsEndAlthoughTheirChecksHaveRecovered(t *testing.T) {
 			create(name, name)
 		}
 		c := newRunner(n.Store, Config{}, hclog.NewNullLogger())
+		ender := c.sessionReconciler()
 		left := func(want ...string) {
 			t.Helper()
-			_, _, err := c.runOnce(t.Context(), reconciler{plan: c.endSessions})
+			_, _, err := c.runOnce(t.Context(), ender)
 			require.NoError(t, err)
 			require.Equal(t, want, sessions(t, n))
 		}

@@ -2,13 +2,18 @@ package reconcile
 
 import (
 	"crypto/sha256"
+	"fmt"
+	"runtime"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/fsm/fsmtest"
+	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/registry"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
@@ -153,5 +158,53 @@ func TestARestoreUndoesNoRevocation(t *testing.T) {
 			requireAuthor(t, n, "deleted", command.AuthorRevocation)
 		}
 		require.Len(t, restore(true), 7, "the tokens are back, too")
+	})
+}
+
+func TestARunReadsOnlyTheSessionsThatHaveChanged(t *testing.T) {
+	bubble.Serial(t, func(t *testing.T) {
+		const many = 1000
+		n := raftstoretest.New(t, 1).Leader()
+		set := func(id string, status record.Status) {
+			check := &record.Check{Id: id, Kind: record.Check_PASSIVE}
+			apply(t, n, &command.CheckSet{Node: "foo", Check: check})
+			apply(t, n, &command.CheckUpdate{Node: "foo", Id: id, Status: status})
+		}
+		create := func(id, check string) {
+			apply(t, n, &command.SessionCreate{Id: id, Node: "foo", NodeChecks: []string{check}})
+		}
+		runner := newRunner(n.Store, Config{}, hclog.NewNullLogger())
+		ender := runner.sessionReconciler()
+		allocations := func() int {
+			var before, after runtime.MemStats
+			synctest.Wait()
+			runtime.ReadMemStats(&before)
+			_, _, err := runner.runOnce(t.Context(), ender)
+			runtime.ReadMemStats(&after)
+			require.NoError(t, err)
+			return int(after.Mallocs - before.Mallocs)
+		}
+		set("common", record.Status_PASSING)
+		set("rare", record.Status_PASSING)
+		for i := range many {
+			create(fmt.Sprint(i), "common")
+		}
+		require.Greater(t, allocations(), many)
+
+		create("new", "rare")
+		hold(t, n, "0")
+		set("unused", record.Status_CRITICAL)
+		require.Less(t, allocations(), many/2)
+		require.Len(t, sessions(t, n), many+1)
+
+		set("rare", record.Status_CRITICAL)
+		set("rare", record.Status_PASSING)
+		allocations()
+		require.NotContains(t, sessions(t, n), "new", "its check was learned from the changes")
+		allocations()
+
+		create("too late", "unused")
+		allocations()
+		require.Len(t, sessions(t, n), many)
 	})
 }
