@@ -277,9 +277,8 @@ func validToken(tx *entryTx, key []byte, kv *record.KV) (uint64, error) {
 	return kv.LockIndex, nil
 }
 
-// heldKeyWork is what counting a held key adds to the bytes of an entry's work. So an entry counts
-// the keys of a full session about eight times at most.
-const heldKeyWork = command.MaxStoredBytes / command.MaxSessionKeys / 8
+// recountWork is what counting the keys of a full session adds to the bytes of an entry's work.
+const recountWork = command.MaxStoredBytes / 8
 
 // recountHeld makes a session's count of keys exact. It may be too high after a deletion by
 // prefix, which does not read the keys. That matters only at the limit.
@@ -294,7 +293,7 @@ func recountHeld(tx *entryTx, ses *record.Session) error {
 	}
 	format, err := readFormat(tx)
 	if format >= logformat.V7 {
-		tx.work.add(0, int(ses.Held)*heldKeyWork)
+		tx.work.add(0, recountWork)
 	}
 	return err
 }

@@ -127,8 +127,8 @@ func (d *deletedLocks) delay(held []deletedLock, prefixes [][]byte) error {
 // delayOf returns the lock delay for the keys of a session; 0 if it deletes them itself.
 func (d *deletedLocks) delayOf(session string) (delay int64, err error) {
 	if d.holder.GetId() != session {
-		d.holder, _, err = readSession(d.tx, session)
-		if err != nil {
+		d.holder = new(record.Session)
+		if _, err := keys.Read(d.tx.Passing(), keys.SessionKey(session), d.holder); err != nil {
 			return 0, err
 		}
 	}

@@ -180,3 +180,21 @@ func TestReadsFillAnUpdate(t *testing.T) {
 	_, err := u.Commit(index)
 	require.NoError(t, err)
 }
+
+func TestAPassingReadRetainsNothing(t *testing.T) {
+	t.Parallel()
+	db := openTest(t, Options{InMemory: true})
+	put(t, db, 1, "kv:a", "1", "kv:b", "1")
+	u := db.NewUpdate(2)
+	tx := u.At(2)
+	tx.Set([]byte("kv:b"), []byte("2"))
+	for key, want := range map[string]string{"kv:a": "1", "kv:b": "2", "kv:c": ""} {
+		value, found, err := tx.Passing().Get([]byte(key))
+		require.NoError(t, err)
+		require.Equal(t, want, string(value))
+		require.Equal(t, want != "", found)
+	}
+	require.Len(t, u.cells, 1)
+	_, err := u.Commit(2)
+	require.NoError(t, err)
+}
