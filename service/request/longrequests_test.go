@@ -84,6 +84,14 @@ func TestAChangeReviewsOnlyItsRequests(t *testing.T) {
 		time.Sleep(ReviewEvery)
 		require.Equal(t, 99, current())
 		require.Len(t, ended, 11)
+
+		n.change(func(e acl.Editor) {
+			e.DeleteToken("1")
+			e.SetToken(&acl.Token{ID: "same secret", Hash: sha256.Sum256([]byte("1")), Policies: []string{"p0"}})
+		})
+		require.False(t, ended["1"])
+		n.change(func(e acl.Editor) { e.DeleteToken("same secret") })
+		require.True(t, ended["1"])
 	})
 }
 

@@ -98,6 +98,10 @@ func (e Editor) DeletePolicy(name string) {
 
 func (e Editor) policyChanged(name string) {
 	e.next.note(change{policy: name})
+	for t := range e.next.TokensWithPolicy(name) { // an idle token must not keep the old rules in memory
+		entry, _ := e.next.tokens.Get(t.ID)
+		entry.who.Store(nil)
+	}
 	if name == Anonymous || name == DNS {
 		e.next.identifyTokenless()
 	}

@@ -72,7 +72,7 @@ type Policy struct {
 	compiled *compiled
 }
 
-// compile works at the first use, so that it does not delay the entry that sets the policy.
+// compile works at the first use, which is usually after the entry that sets the policy.
 func (p *Policy) compile() *compiled {
 	p.once.Do(func() { p.compiled = compile(p.Rules) })
 	return p.compiled

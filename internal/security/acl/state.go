@@ -208,8 +208,7 @@ func (s *State) Of(id string) *Identity {
 	return nil
 }
 
-// identity keeps its result until one of the token's policies changes. So the change of a policy
-// costs nothing until a token with it is used.
+// identity keeps its result until one of the token's policies changes.
 func (s *State) identity(e *entry) *Identity {
 	version := s.version(e.token)
 	who := e.who.Load()

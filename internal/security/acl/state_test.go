@@ -8,8 +8,11 @@ import (
 	"slices"
 	"testing"
 	"time"
+	"weak"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // tokenOf returns a token whose secret and name are its id.
@@ -31,43 +34,46 @@ func fleetOf(tokens int) *State {
 	return edit.State()
 }
 
-func allocated(fn func()) uint64 {
-	var before, after runtime.MemStats
-	runtime.ReadMemStats(&before)
-	fn()
-	runtime.ReadMemStats(&after)
-	return after.TotalAlloc - before.TotalAlloc
-}
-
 func TestTokensShareTheRulesOfAPolicy(t *testing.T) {
 	const tokens = 500
 	s := fleetOf(tokens)
 	s.Of("0")
-	bytes := allocated(func() {
+	bytes := testkit.Allocated(func() {
 		for token := range s.Tokens() {
 			s.Of(token.ID).Digest()
 		}
 	})
-	require.Less(t, bytes/tokens, uint64(6<<10), "a copy of the common rules has 48 KB")
+	require.Less(t, bytes/tokens, 6<<10, "a copy of the common rules has 48 KB")
 }
 
 func TestAChangeKeepsTheIdentitiesOfOthers(t *testing.T) {
 	s := fleetOf(5000)
 	before := s.Of("7")
-	bytes := allocated(func() {
+	bytes := testkit.Allocated(func() {
 		edit := s.Edit()
 		edit.SetToken(tokenOf("new", "common"))
 		edit.DeleteToken("8")
 		edit.SetPolicy(&Policy{Name: "other", ModifyIndex: 2})
 		s = edit.State()
 	})
-	require.Less(t, bytes, uint64(48<<10), "one table of all tokens has more than 100 KB")
+	require.Less(t, bytes, 48<<10, "one table of all tokens has more than 100 KB")
 	require.Same(t, before, s.Of("7"))
 
 	edit := s.Edit()
 	edit.SetPolicy(&Policy{Name: "common", Rules: Rules{Keys: map[string]Level{"": Read}}, ModifyIndex: 3})
 	require.True(t, edit.State().Of("7").AllowsName(Keys, nil, Read))
 	require.False(t, s.Of("7").AllowsName(Keys, nil, Read), "the earlier state has changed")
+}
+
+func TestAnIdleTokenKeepsNoReplacedPolicy(t *testing.T) {
+	s := fleetOf(2)
+	old := weak.Make(s.Of("1").policies[0])
+	edit := s.Edit()
+	edit.SetPolicy(&Policy{Name: "common", ModifyIndex: 2})
+	s = edit.State()
+	runtime.GC()
+	require.Nil(t, old.Value())
+	runtime.KeepAlive(s)
 }
 
 func TestChangedSince(t *testing.T) {
