@@ -2,16 +2,22 @@ package watch
 
 import (
 	"context"
+	"fmt"
+	"runtime"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/internal/fair"
+	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
@@ -51,9 +57,9 @@ func nextWithKeepalive(sub *Subscription) ([]Event, error) {
 func TestAReadOfTheHistoryOutlastsTheKeepalive(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		_, sub, all := waitingForMemory(t)
-		all.Shrink(maxPagesBytes*4/5 - 2*pageBytes)
+		all.Shrink(maxPagesBytes*4/5 - 2*history.PageMemory)
 		synctest.Wait()
-		require.True(t, all.TryAdd(fair.System, pageBytes*3/2)) // too little is left for a new read
+		require.True(t, all.TryAdd(fair.System, history.PageMemory*3/2)) // too little is left for a new read
 		events, err := nextWithKeepalive(sub)
 		require.NoError(t, err, "the keepalive has cancelled the read")
 		require.Len(t, events, 1)
@@ -99,4 +105,72 @@ func TestStalledConsumersLeavePagesForOthers(t *testing.T) {
 		require.NoError(t, err)
 		require.Len(t, events, 1)
 	})
+}
+
+// Each index changes one key of every program, so each block has changes for most of them. The
+// history is several times as large as its cache. Decoding a block allocates, so the allocated
+// bytes show how often that happens.
+func TestWatchesThatResumeTogetherShareTheDecoding(t *testing.T) {
+	testkit.Long(t)
+	const programs, indexes = 100, 1000
+	db, err := mvcc.Open(mvcc.Options{InMemory: true}, nil)
+	require.NoError(t, err)
+	defer db.Close()
+	value, err := keys.EncodeRecord(&record.KV{Value: make([]byte, 200)})
+	require.NoError(t, err)
+	keyOf := func(program int) []byte { return fmt.Appendf(nil, "app/%03d/key", program) }
+	for index := uint64(1); index <= indexes; index++ {
+		u := db.NewUpdate(index)
+		for program := range programs {
+			u.At(index).Set(keys.KVKey(keyOf(program)), value)
+		}
+		_, err = u.Commit(index)
+		require.NoError(t, err)
+	}
+	require.NoError(t, db.History().Wait(t.Context(), indexes))
+	h := NewHub(db, 0)
+
+	// allocated resumes watches, each of which gets perIndex events for every index.
+	allocated := func(watches, perIndex int, watch func(int) (Filter, uint64)) uint64 {
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		var all sync.WaitGroup
+		for i := range watches {
+			filter, from := watch(i)
+			sub, err := h.Subscribe(filter, from)
+			require.NoError(t, err)
+			all.Go(func() {
+				defer sub.Close()
+				for n, complete := 0, from; complete < indexes; {
+					events, upTo, err := sub.Next(t.Context())
+					if !assert.NoError(t, err) {
+						return
+					}
+					for _, e := range events {
+						if want := from + 1 + uint64(n/perIndex); e.Index != want {
+							t.Errorf("watch %d got index %d, want %d", i, e.Index, want)
+							return
+						}
+						n++
+					}
+					complete = upTo
+					assert.GreaterOrEqual(t, n, int(complete-from)*perIndex)
+				}
+			})
+		}
+		all.Wait()
+		runtime.ReadMemStats(&after)
+		return after.TotalAlloc - before.TotalAlloc
+	}
+	once := allocated(1, programs, func(int) (Filter, uint64) { return Filter{}, 0 })
+	for name, watch := range map[string]func(int) (Filter, uint64){
+		"keys":     func(i int) (Filter, uint64) { return Filter{Key: keyOf(i)}, 0 },
+		"prefixes": func(i int) (Filter, uint64) { return Filter{Prefix: keyOf(i)[:8]}, 0 },
+		"spread":   func(i int) (Filter, uint64) { return Filter{Key: keyOf(i)}, uint64(i * 37 % programs * 9) },
+	} {
+		together := allocated(programs, 1, watch)
+		t.Logf("%s: %d bytes, and %d for one watch of all keys", name, together, once)
+		require.Less(t, together, 3*once, name)
+	}
+	require.Zero(t, h.pages.Used())
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/internal/failpoint"
+	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/persistence/changelog"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
@@ -17,6 +18,11 @@ const (
 	pageBytes    = 1 << 20
 	pieceChanges = 8192
 	pieceBytes   = 4 << 20
+
+	// PageMemory is reserved for a page until its size is known, in bytes.
+	PageMemory = 12 << 20
+	// EventOverhead is the memory of a change in a watch besides its key and value, in bytes.
+	EventOverhead = 256
 )
 
 // Change is one key's change at one index: the stored key, and the stored value
@@ -38,11 +44,11 @@ type Change struct {
 }
 
 // Backlog reads the history for a watch, a page at a time. One goroutine at a time may use it. It
-// keeps only its position between calls.
+// keeps no changes between calls.
 type Backlog struct {
-	// Reserve, if not nil, is called once before Next allocates memory for changes. It may wait for
-	// that memory; Next returns its error.
-	Reserve func(ctx context.Context) error
+	// Memory, if not nil, gets the memory of each page, for the tenant of the context. Next may
+	// wait for it. The caller releases it before the next call.
+	Memory *fair.Claim
 
 	h      *History
 	log    *namedLog
@@ -75,6 +81,7 @@ func (h *History) Backlog(prefix []byte, exact bool) *Backlog {
 	if exact {
 		b.filter = changelog.Key(prefix)
 	}
+	b.filter.Plan = new(changelog.Plan)
 	return b
 }
 
@@ -82,21 +89,18 @@ func (h *History) Backlog(prefix []byte, exact bool) *Backlog {
 func (b *Backlog) Oldest() uint64 { return b.h.oldest(b.log, b.filter) }
 
 // Next returns the changes after index after and up to upTo (or the published index, if that is
-// lower), in order of index, then key. The page ends with the index that reaches limit changes.
-// complete is the index up to which no change is missing; continue after it. It may grow without a
-// change. An index with very many changes comes in pieces: they begin when after is the index
-// before it, and until the last one, complete stays there.
+// lower), in order of index, then key. The page ends with the index that reaches limit changes, or
+// with its [changelog.Range.Stride]. complete is the index up to which no change is missing;
+// continue after it. It may grow without a change. An index with very many changes comes in pieces:
+// they begin when after is the index before it, and until the last one, complete stays there.
 //
 // The error is a CompactedError if the history does not reach back to after.
 func (b *Backlog) Next(ctx context.Context, after, upTo uint64, limit int) (page []Change, complete uint64, err error) {
 	defer b.h.observe(time.Now(), &err)
 	upTo = max(after, min(upTo, b.h.engine.Published()))
 	changes, err := b.changes(ctx, after, upTo)
-	if err == nil && b.Reserve != nil {
-		err = b.Reserve(ctx)
-	}
 	if err == nil {
-		page, complete, err = b.readPage(ctx, changes, after, upTo, limit)
+		page, complete, err = b.readStride(ctx, changes, after, upTo, limit)
 	}
 	if err == nil {
 		err = b.h.annotateDeletions(page)
@@ -123,6 +127,38 @@ func (b *Backlog) changes(ctx context.Context, after, upTo uint64) (changelog.Ra
 		from = b.rest
 	}
 	return b.log.Range(from, changelog.After(upTo)), nil
+}
+
+// readStride returns a page from the first stride of changes, when it is the backlog's turn.
+func (b *Backlog) readStride(
+	ctx context.Context, changes changelog.Range, after, upTo uint64, limit int,
+) (page []Change, complete uint64, err error) {
+	stride, first, last, err := changes.Stride(ctx, b.filter)
+	if err != nil || first == 0 {
+		return nil, upTo, err
+	}
+	if err := b.log.turns.take(ctx, first); err != nil {
+		return nil, 0, err
+	}
+	b.filter.Plan.Decoded = 0
+	if tenant := fair.FromContext(ctx); b.Memory == nil || b.Memory.TryAdd(tenant, PageMemory) {
+		defer func() { b.log.turns.release(b.filter.Plan.Decoded) }()
+	} else {
+		// This read gives up its turn, so that a tenant's slow consumers cannot stop the others.
+		b.log.turns.release(0)
+		if err := b.Memory.Add(ctx, tenant, PageMemory); err != nil {
+			return nil, 0, err
+		}
+	}
+	page, complete, err = b.readPage(ctx, stride, after, last, limit)
+	if b.Memory != nil {
+		size := 0
+		for _, c := range page {
+			size += len(c.Key) + len(c.Value) + EventOverhead
+		}
+		b.Memory.Shrink(int64(size))
+	}
+	return page, complete, err
 }
 
 func (b *Backlog) readPage(

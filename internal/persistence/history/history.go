@@ -88,6 +88,7 @@ type namedLog struct {
 	name    string
 	eighths int64 // its part of the limits in bytes
 	asked   attempts
+	turns   turns
 }
 
 func sealer(key []byte) *encryption.Sealer { return encryption.DeriveSealer(key, "history") }
