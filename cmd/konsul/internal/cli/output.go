@@ -1,12 +1,12 @@
 package cli
 
 import (
+	"bufio"
 	"encoding/json"
+	"fmt"
 	"io"
-	"slices"
 	"strconv"
 	"strings"
-	"text/tabwriter"
 	"unicode"
 	"unicode/utf8"
 )
@@ -18,21 +18,38 @@ func printJSON(w io.Writer, v any) error {
 	return encoder.Encode(v)
 }
 
+// maxColumn is the width in characters up to which a cell widens its column. Otherwise one instance
+// with 60 KB of tags would add as many spaces to every row.
+const maxColumn = 200
+
 // table writes aligned columns. It quotes a cell that could forge further rows or columns.
 func table(w io.Writer, rows [][]string) error {
-	tw := tabwriter.NewWriter(w, 0, 4, 2, ' ', 0)
+	shown := func(cell string) string {
+		if strings.ContainsFunc(cell, unicode.IsControl) {
+			return strconv.Quote(cell)
+		}
+		return cell
+	}
+	widths := map[int]int{}
 	for _, row := range rows {
-		cells := slices.Clone(row)
-		for i, cell := range cells {
-			if strings.ContainsFunc(cell, unicode.IsControl) {
-				cells[i] = strconv.Quote(cell)
+		for i, cell := range row {
+			if width := utf8.RuneCountInString(shown(cell)); i < len(row)-1 && width <= maxColumn {
+				widths[i] = max(widths[i], width)
 			}
 		}
-		if _, err := io.WriteString(tw, strings.Join(cells, "\t")+"\n"); err != nil {
-			return err
-		}
 	}
-	return tw.Flush()
+	out := bufio.NewWriter(w) // Flush returns the first error
+	for _, row := range rows {
+		for i, cell := range row {
+			if i < len(row)-1 {
+				_, _ = fmt.Fprintf(out, "%-*s  ", widths[i], shown(cell))
+			} else {
+				_, _ = out.WriteString(shown(cell))
+			}
+		}
+		_ = out.WriteByte('\n')
+	}
+	return out.Flush()
 }
 
 // readable returns printable text unchanged and quotes everything else, so that the output has no
