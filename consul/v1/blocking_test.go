@@ -203,6 +203,24 @@ func TestTheServicesOfALargeNode(t *testing.T) {
 	}
 }
 
+func TestASelectionOfServicesDoesNotListTheTagsOfOthers(t *testing.T) {
+	l := apitest.NewLocal(t)
+	s := serveFrontends(t, service.Config{}, l, nil)
+	allocations := func(tags int) float64 {
+		for i := range 20 {
+			in := &record.Service{Name: fmt.Sprint("s", i), Id: "a", Address: "h"}
+			for tag := range tags {
+				in.Tags = append(in.Tags, fmt.Sprint(tag))
+			}
+			l.Apply0(&command.Batch{Parts: []*command.Part{{ServiceSet: in}}}, command.Type_TYPE_BATCH)
+		}
+		require.NoError(t, l.DB.History().Wait(t.Context(), l.Published()))
+		return testing.AllocsPerRun(3, func() { s.Get("/v1/catalog/services?node-meta=rack:1").Want(200) })
+	}
+	few := allocations(1)
+	require.Less(t, allocations(1000), few+50)
+}
+
 // Allocations stand for the work of a request, because they do not depend on the machine's load.
 func TestSmallResponsesCostTheSameInALargeRegistry(t *testing.T) {
 	l := apitest.NewLocal(t)

@@ -104,9 +104,11 @@ func (c *call) catalogServices() error {
 	return c.respondList(registrystate.Scope{Names: !selects}, func(v *catalogView, l *list) error {
 		l.asObject()
 		for name := range v.serviceNames() {
-			tags, listed, err := v.Tags(name), true, error(nil)
+			tags, listed, err := []string(nil), true, error(nil)
 			if selects {
 				tags, listed, err = v.selectedTags(name, &wanted, l.filter) // it selects instances
+			} else {
+				tags = v.Tags(name)
 			}
 			if listed && err == nil {
 				err = l.addStrings(name, tags)
@@ -139,11 +141,9 @@ func (v *catalogView) selectedTags(name string, wanted *selection, f *filter) (t
 	all := map[string]bool{}
 	isNew := func(tag string) bool { return !all[tag] }
 	for in := range v.instancesOf(name) {
-		if found && !slices.ContainsFunc(in.Tags, isNew) {
-			continue // it cannot change the result
-		}
 		n := v.node(in.Node)
-		takes := wanted.takes(in, n)
+		// An instance without a new tag cannot change the result.
+		takes := wanted.takes(in, n) && (!found || slices.ContainsFunc(in.Tags, isNew))
 		if takes && f != nil {
 			takes, err = f.takes(v.c.frontend.appendCatalogService(nil, n, in.Service))
 			if err != nil {

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -280,6 +281,63 @@ func TestAWatchReportsEachInstanceOfALargeNodeOnce(t *testing.T) {
 	s.Node.Apply0(&command.Batch{Parts: []*command.Part{set(7, "moved"), {NodeSet: lost}}}, command.Type_TYPE_BATCH)
 	got := strings.Fields(healthChanges(t, watch, 1)[0])
 	require.Equal(t, slices.Sorted(slices.Values(want)), slices.Sorted(slices.Values(got)))
+}
+
+// readCounter counts the instances that watches read.
+type readCounter struct {
+	service.Node
+	instances atomic.Int64
+}
+
+func (n *readCounter) RegistryAt(index uint64) (service.View, error) {
+	v, err := n.Node.RegistryAt(index)
+	return countedView{v, &n.instances}, err
+}
+
+type countedView struct {
+	service.View
+	instances *atomic.Int64
+}
+
+func (v countedView) Instance(name, id string) (*record.Service, error) {
+	v.instances.Add(1)
+	return v.View.Instance(name, id)
+}
+
+func (v countedView) Scan(prefix, start []byte, fn func(key, value []byte) error) error {
+	return v.View.Scan(prefix, start, func(key, value []byte) error {
+		v.instances.Add(1)
+		return fn(key, value)
+	})
+}
+
+func TestAWatchReadsOnlyTheInstancesOfAFailedNode(t *testing.T) {
+	t.Parallel()
+	for _, subject := range []string{"service=web", "services"} {
+		s := startMember(t, service.Config{})
+		place := func(id, node string) {
+			in := &record.Service{Name: "web", Id: id, Node: node, Address: "h", DependsOnNode: true}
+			s.Node.Apply0(&command.Batch{Parts: []*command.Part{{ServiceSet: in}}}, command.Type_TYPE_BATCH)
+		}
+		for i := range 50 {
+			place(fmt.Sprint(i), "other")
+		}
+		place("a", apitest.LocalID)
+		place("b", apitest.LocalID)
+		target := fmt.Sprintf("/watch?%s&from=%d", subject, s.Node.Published())
+		s.SetLost(true)
+		s.SetLost(false)
+		place("late", "other")
+		node := &readCounter{Node: s.Node}
+		front := apitest.Start(t, apitest.Config{}, node, nil)
+		want := []string{"a=false b=false", "a=true b=true"}
+		require.Equal(t, want, healthChanges(t, front.Watch(target), 2))
+		require.EqualValues(t, 4, node.instances.Load())
+
+		// The newest state must not decide which instances the node had earlier.
+		place("a", "other")
+		require.Equal(t, want, healthChanges(t, front.Watch(target), 2))
+	}
 }
 
 func TestTheReasonOfAMaintenanceMayBeInvalidUTF8(t *testing.T) {

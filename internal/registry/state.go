@@ -128,6 +128,8 @@ type node struct {
 	warning, critical int
 	// reachableSince is the index at which a member last stopped being lost.
 	reachableSince uint64
+	// placed is at least the last index at which an instance has come to the node or left it.
+	placed uint64
 
 	version Version
 }
@@ -222,6 +224,15 @@ func (s *State) InstancesOn(node string) iter.Seq[Instance] {
 // InstancesOfOn is InstancesOn for one service.
 func (s *State) InstancesOfOn(service, node string) iter.Seq[Instance] {
 	return s.listedIn(s.onNode, under(node), under(service))
+}
+
+// HadSameInstances reports whether InstancesOn, or InstancesOfOn if service is not empty, is known
+// to have had the same names and ids at an earlier index.
+func (s *State) HadSameInstances(service, node string, index uint64) bool {
+	if n, ok := s.nodes.Get(keys.Fold(node)); ok && n.placed <= index {
+		return true
+	}
+	return s.Version(Scope{Service: service}).Index <= index
 }
 
 // CountOn returns the number of instances on a node.

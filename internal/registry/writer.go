@@ -197,10 +197,15 @@ func mark(index tree[struct{}], key string, present bool) {
 // place updates the indexes by node for an instance that was replaced. Either record may be nil.
 func (w *writer) place(name, key string, was, now *record.Service) {
 	moved := was == nil || now == nil || !keys.SameName(was.Node, now.Node)
+	noteMove := func(n *node) {
+		if moved {
+			n.placed = w.index
+		}
+	}
 	if was != nil && moved {
 		w.onNode.Delete(under(was.Node) + key)
 		count(w.servicesOn, under(was.Node)+name, -1)
-		w.changeNode(keys.Fold(was.Node), false, nil)
+		w.changeNode(keys.Fold(was.Node), false, noteMove)
 	}
 	if now == nil {
 		return
@@ -209,14 +214,17 @@ func (w *writer) place(name, key string, was, now *record.Service) {
 		w.onNode.Set(under(now.Node)+key, struct{}{})
 		count(w.servicesOn, under(now.Node)+name, 1)
 	}
-	w.changeNode(keys.Fold(now.Node), false, nil)
+	w.changeNode(keys.Fold(now.Node), false, noteMove)
 }
 
 // summarize updates a service for an instance that was replaced. Either record may be nil.
 func (w *writer) summarize(name string, was, now *record.Service) {
 	service := w.services.at(name)
 	listChanged := false // the list of all names and their tags, see Scope.Names
-	sameTags := slices.Equal(was.GetTags(), now.GetTags())
+	for tag, n := range tagChanges(was.GetTags(), now.GetTags()) {
+		addedOrRemoved := count(w.tags, name+sep+tag, n)
+		listChanged = listChanged || addedOrRemoved
+	}
 	add := func(s *record.Service, n int) {
 		if s == nil {
 			return
@@ -226,15 +234,8 @@ func (w *writer) summarize(name string, was, now *record.Service) {
 		if err == nil && ip.Is4() && !s.InheritsAddress && TaggedAddress(s, LANIPv6) == "" {
 			service.IPv4 += n
 		}
-		if sameTags {
-			return
-		}
-		for _, tag := range s.Tags {
-			addedOrRemoved := count(w.tags, name+sep+tag, n)
-			listChanged = listChanged || addedOrRemoved
-		}
 	}
-	add(now, 1) // first, so that a tag of both records stays
+	add(now, 1)
 	add(was, -1)
 	if _, first, ok := w.instances.first(name + sep); ok {
 		listChanged = listChanged || service.Name != first.Name
@@ -252,6 +253,24 @@ func (w *writer) summarize(name string, was, now *record.Service) {
 	}
 }
 
+// tagChanges returns by how much the count of each tag changes. It omits the tags that stay,
+// because each change of the index copies nodes of its tree.
+func tagChanges(was, now []string) map[string]int {
+	if slices.Equal(was, now) {
+		return nil
+	}
+	changes := map[string]int{}
+	for _, tag := range now {
+		changes[tag]++
+	}
+	for _, tag := range was {
+		if changes[tag]--; changes[tag] == 0 {
+			delete(changes, tag)
+		}
+	}
+	return changes
+}
+
 func (w *writer) changeService(name string, output bool) {
 	service := w.services.at(name)
 	w.change(&service.version, output)
@@ -260,7 +279,10 @@ func (w *writer) changeService(name string, output bool) {
 
 // changeNode advances the version of a node, after edit has changed the node unless edit is nil.
 func (w *writer) changeNode(id string, output bool, edit func(*node)) {
-	n := w.nodes.at(id)
+	n, known := w.nodes.Get(id)
+	if !known {
+		n.placed = w.index // it may have had instances before it was removed
+	}
 	if edit != nil {
 		edit(&n)
 	}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"iter"
 	"slices"
-	"strings"
 	"uuid"
 
 	"github.com/neogan74/konsul/client/wire"
@@ -139,35 +138,6 @@ func (r *Registry) deregisterAtMost(
 	}
 	res, err := request.ApplyDerived(ctx, r.backend, c, &command.ServiceDelete{Name: name, UpTo: max(state.Index(), 1)})
 	return res.GetCount(), res.GetIndex(), err
-}
-
-// Selection selects instances. The zero value selects all.
-type Selection struct {
-	// Worst is the worst status to select; 0 = any.
-	Worst record.Status
-	// An instance must have all Tags, and all of Meta. An element of Meta is "key:value".
-	Tags, Meta []string
-	// FoldTags ignores the case of tags.
-	FoldTags bool
-}
-
-// Matches reports whether s selects an instance.
-func (s *Selection) Matches(in registry.Instance) bool {
-	if s.Worst != 0 && in.Status() > s.Worst {
-		return false
-	}
-	for _, want := range s.Tags {
-		isWanted := func(tag string) bool { return tag == want || (s.FoldTags && strings.EqualFold(tag, want)) }
-		if !slices.ContainsFunc(in.Tags, isWanted) {
-			return false
-		}
-	}
-	for _, want := range s.Meta { // compared as a whole, so that a key may contain a colon
-		if !slices.ContainsFunc(in.Meta, func(p *record.Pair) bool { return p.Key+":"+p.Value == want }) {
-			return false
-		}
-	}
-	return true
 }
 
 // InstancesQuery returns the query for the instances of a service. It needs read access to the

@@ -4,8 +4,11 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/internal/persistence/keys"
@@ -18,6 +21,8 @@ const (
 	// A page of the search for the instances of nodes ends when it has found or read so many bytes.
 	pageFoundBytes = 64 << 10
 	pageReadBytes  = 4 << 20
+	// maxListed bounds the keys that a page takes from the index by node.
+	maxListed = 4096
 	// maxKnownNodes is the number of statuses that a watch keeps from one index to the next.
 	maxKnownNodes = 1024
 )
@@ -175,28 +180,20 @@ func (h *nodeHealth) searchPage() (events []fsm.Event, err error) {
 		return nil, err
 	}
 	defer v.Close()
-	prefix := []byte(keys.ServicePrefix)
-	if service := h.w.filter.Service; service != "" {
-		prefix = keys.ServiceInstances(service)
-	}
 	start := h.next
 	h.next = nil
 	var found, read int
-	err = v.Scan(prefix, start, func(stored, value []byte) error {
+	err = h.scan(v, start, func(stored []byte, s *record.Service, size int) error {
 		if found >= pageFoundBytes || read >= pageReadBytes {
 			h.next = bytes.Clone(stored)
 			return mvcc.ErrStop
 		}
-		read += len(stored) + len(value)
-		s := new(record.Service)
-		if err := keys.DecodeAt(stored, value, s); err != nil {
-			return err
-		}
+		read += len(stored) + size
 		node, depends := dependency(s)
 		if status, ok := h.switched[node]; ok && depends && s.ModifyIndex != h.index {
 			name, id, _ := keys.ServiceName(stored)
 			events = append(events, fsm.Event{Index: h.index, Name: name, ID: id, Service: s, NodeStatus: status})
-			found += len(value) + fsm.EventOverhead
+			found += size + fsm.EventOverhead
 		}
 		return nil
 	})
@@ -207,4 +204,67 @@ func (h *nodeHealth) searchPage() (events []fsm.Event, err error) {
 		clear(h.switched)
 	}
 	return events, nil
+}
+
+// visitor gets an instance with its stored key and its size in bytes. mvcc.ErrStop ends the scan.
+type visitor func(stored []byte, s *record.Service, size int) error
+
+// scan visits stored instances from start on, among them those that the watch follows on the
+// switched nodes. The records come from v, so that the events do not depend on how they were found.
+func (h *nodeHealth) scan(v request.View, start []byte, visit visitor) error {
+	listed, ok := h.listInstances(start)
+	if !ok {
+		prefix := []byte(keys.ServicePrefix)
+		if service := h.w.filter.Service; service != "" {
+			prefix = keys.ServiceInstances(service)
+		}
+		return v.Scan(prefix, start, func(stored, value []byte) error {
+			s := new(record.Service)
+			if err := keys.DecodeAt(stored, value, s); err != nil {
+				return err
+			}
+			return visit(stored, s, len(value))
+		})
+	}
+	for _, stored := range listed {
+		name, id, _ := keys.ServiceName(stored)
+		s, err := v.Instance(name, id)
+		if s != nil {
+			err = visit(stored, s, proto.Size(s))
+		}
+		if errors.Is(err, mvcc.ErrStop) {
+			break
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// listInstances returns the sorted keys of the followed instances on the switched nodes, from start
+// on. Only the newest state has an index by node, so ok is false if instances have come or gone
+// since. It is also false if there are very many.
+func (h *nodeHealth) listInstances(start []byte) (listed [][]byte, ok bool) {
+	state, service := h.w.owner.node.LatestRegistry(), h.w.filter.Service
+	left := maxListed
+	for node := range h.switched {
+		if state == nil || !state.HadSameInstances(service, node, h.index) {
+			return nil, false
+		}
+		instances := state.InstancesOn(node)
+		if service != "" {
+			instances = state.InstancesOfOn(service, node)
+		}
+		for in := range instances {
+			if left--; left < 0 {
+				return nil, false
+			}
+			if stored := keys.ServiceKey(in.Name, in.Id); bytes.Compare(stored, start) >= 0 {
+				listed = append(listed, stored)
+			}
+		}
+	}
+	slices.SortFunc(listed, bytes.Compare)
+	return listed, true
 }
