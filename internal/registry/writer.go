@@ -264,7 +264,8 @@ func tagChanges(was, now []string) map[string]int {
 		changes[tag]++
 	}
 	for _, tag := range was {
-		if changes[tag]--; changes[tag] == 0 {
+		changes[tag]--
+		if changes[tag] == 0 {
 			delete(changes, tag)
 		}
 	}

@@ -257,7 +257,8 @@ func (h *nodeHealth) listInstances(start []byte) (listed [][]byte, ok bool) {
 			instances = state.InstancesOfOn(service, node)
 		}
 		for in := range instances {
-			if left--; left < 0 {
+			left--
+			if left < 0 {
 				return nil, false
 			}
 			if stored := keys.ServiceKey(in.Name, in.Id); bytes.Compare(stored, start) >= 0 {

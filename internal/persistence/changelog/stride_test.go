@@ -30,7 +30,9 @@ func TestStridesHaveEachMatchingChangeOnce(t *testing.T) {
 	m := newModel(1, 500, 3000)
 	for _, segmentBytes := range []int64{200_000, 3 << 20} {
 		n := newNode(t, m, segmentBytes, Options{})
-		filters := []Filter{{}, Key(keyOf(7)), {From: keyOf(100), To: keyOf(110)}, {From: keyOf(2000)}, Key([]byte("x"))}
+		filters := []Filter{
+			{}, Key(keyOf(7)), {From: keyOf(100), To: keyOf(110)}, {From: keyOf(2000)}, Key([]byte("absent")),
+		}
 		for i := range filters {
 			filters[i].Plan = new(Plan)
 		}
