@@ -23,6 +23,8 @@ type blockID struct {
 	offset  int64
 	// byKey selects the order of the block's changes by their keys, instead of the changes.
 	byKey bool
+	// sparse selects the block as a sparseBlock.
+	sparse bool
 }
 
 type cachedBlock struct {

@@ -101,6 +101,11 @@ func (d *decoder) fail() {
 }
 
 func (d *decoder) number() uint64 {
+	if len(d.rest) > 1 && d.rest[0] < 0x80 { // most numbers have one byte
+		value := d.rest[0]
+		d.rest = d.rest[1:]
+		return uint64(value)
+	}
 	value, n := binary.Uvarint(d.rest)
 	if n <= 0 {
 		d.fail()
@@ -146,15 +151,23 @@ func (d *decoder) change() Change {
 	}
 }
 
+// skipAfterKey skips the fields of a change that follow its key.
+func (d *decoder) skipAfterKey() {
+	_, _ = d.bytes(), d.bytes()
+	_, _, _ = d.number(), d.number(), d.bool()
+	_, _, _, _ = d.number(), d.bytes(), d.bytes(), d.number()
+}
+
 // decodeList decodes a block that is a sequence of items.
 func decodeList[T any](block []byte, item func(*decoder) T) ([]T, error) {
-	const sampleItems, maxEstimate = 4, 256
+	const sampleItems, maxEstimate = 4, 512
 	var list []T
 	d := decoder{rest: block}
 	for len(d.rest) > 0 {
 		list = append(list, item(&d))
 		if len(list) == sampleItems { // growing step by step would allocate twice as much
-			list = slices.Grow(list, min(sampleItems*len(d.rest)/(len(block)-len(d.rest)), maxEstimate))
+			estimate := sampleItems * len(d.rest) / (len(block) - len(d.rest))
+			list = slices.Grow(list, min(estimate+estimate/16, maxEstimate))
 		}
 	}
 	return list, d.err

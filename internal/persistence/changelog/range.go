@@ -26,6 +26,8 @@ type part struct {
 	from, to Position
 }
 
+func (p *part) has(at Position) bool { return !at.less(p.from) && at.less(p.to) }
+
 // Range returns the changes from one position up to, but not including, another.
 func (l *Log) Range(from, to Position) Range { return Range{log: l, from: from, to: to} }
 
@@ -61,10 +63,14 @@ type Filter struct {
 	Plan *Plan
 	// uncached is for a copy of all changes, which would push the useful blocks out of the cache.
 	uncached bool
+	// oneChange is for the search of a single change of the key From.
+	oneChange bool
 }
 
 // Key returns the filter for one key.
 func Key(key []byte) Filter { return Filter{From: key, To: successor(key)} }
+
+func oneChangeOf(key []byte) Filter { return Filter{From: key, To: successor(key), oneChange: true} }
 
 // successor returns the lowest key above key.
 func successor(key []byte) []byte { return append(slices.Clip(key), 0) }
@@ -98,7 +104,7 @@ func (r Range) Backward(ctx context.Context, f Filter) iter.Seq2[Change, error] 
 
 // First returns the first change of a key. Its index is 0 if there is none.
 func (r Range) First(key []byte) (Change, error) {
-	for c, err := range r.Forward(context.Background(), Key(key)) {
+	for c, err := range r.Forward(context.Background(), oneChangeOf(key)) {
 		return c, err
 	}
 	return Change{}, nil
@@ -106,7 +112,7 @@ func (r Range) First(key []byte) (Change, error) {
 
 // Last returns the last change of a key. Its index is 0 if there is none.
 func (r Range) Last(key []byte) (Change, error) {
-	for c, err := range r.Backward(context.Background(), Key(key)) {
+	for c, err := range r.Backward(context.Background(), oneChangeOf(key)) {
 		return c, err
 	}
 	return Change{}, nil
@@ -166,12 +172,18 @@ func (p *part) walk(ctx context.Context, f Filter, backward bool, yield func(*Ch
 		if err := ctx.Err(); err != nil {
 			return false, err
 		}
+		if f.oneChange {
+			if more, err := p.walkKey(b.offset, f.From, backward, yield); !more {
+				return false, err
+			}
+			continue
+		}
 		changes, err := p.segment.candidates(b.offset, f)
 		if err != nil {
 			return false, err
 		}
 		for _, c := range inOrder(changes, backward) {
-			if c.less(p.from) || !c.less(p.to) || !f.matches(c) {
+			if !p.has(c.Position) || !f.matches(c) {
 				continue
 			}
 			if !yield(c) {
