@@ -119,42 +119,67 @@ type span struct {
 	prefix         []byte
 }
 
-func (s span) states() comparison {
-	return comparison{storedKeys{s.earlier, s.prefix}, storedKeys{s.later, s.prefix}}
-}
+// isOneEntry reports whether only one entry lies between the states.
+func (s span) isOneEntry() bool { return s.later.Index() == s.earlier.Index()+1 }
 
-// each is comparison.each. The thinned history cannot list a prefix with a busy key. But if only
-// one entry lies between the states, its changes are enough. The untouched keys are then left out.
-func (s span) each(ctx context.Context, start []byte, visit func(key []byte, untouched bool) error) error {
+// each visits the keys after start that have changed between the states, in byte order. It may also
+// visit other keys, without their records. expected is as in history.EntryOptions.
+//
+// The history has the changes with their records, so the cost does not depend on the number of keys
+// with the prefix. If it lacks some, the engine may still have both states.
+func (s span) each(ctx context.Context, start []byte, expected int, visit func(Difference) error) error {
+	if s.later.Index() == s.earlier.Index() {
+		return s.compareStates(ctx, start, visit)
+	}
+	o := history.EntryOptions{Prefix: s.prefix, After: start, Expected: expected}
+	o.Earlier = s.later.Index() - s.earlier.Index() - 1
 	var visitErr error
-	err := s.states().each(ctx, start, func(key []byte, untouched bool) error {
-		start = key
-		visitErr = visit(key, untouched)
-		return visitErr
-	})
-	if visitErr != nil || !errors.Is(err, ErrCompacted) || s.later.Index() != s.earlier.Index()+1 {
-		return err
-	}
-	return s.later.Changed(ctx, history.EntryOptions{Prefix: s.prefix, After: start}, func(key []byte) error {
-		return visit(key, false)
-	})
-}
-
-// eachChanged is like each, but may leave out the untouched keys. So the cost for one entry does
-// not depend on the number of keys with the prefix.
-func (s span) eachChanged(ctx context.Context, start []byte, visit func(key []byte, untouched bool) error) error {
-	if s.later.Index() != s.earlier.Index()+1 {
-		return s.each(ctx, start, visit)
-	}
 	visited := false
-	err := s.later.Changed(ctx, history.EntryOptions{Prefix: s.prefix, After: start}, func(key []byte) error {
-		visited = true
-		return visit(key, false)
-	})
-	if !visited && errors.Is(err, ErrCompacted) { // the engine may still have both states
-		return s.each(ctx, start, visit)
+	track := func(d Difference) error {
+		start, visited = d.Key, true
+		visitErr = visit(d)
+		return visitErr
+	}
+	lost := s.later.Changed(ctx, o, func(c history.KeyChange) error { return track(differenceOf(c)) })
+	if visitErr != nil || !errors.Is(lost, ErrCompacted) || (visited && s.isOneEntry()) {
+		return lost
+	}
+	err := s.compareStates(ctx, start, track)
+	if visitErr == nil && errors.Is(err, ErrCompacted) && s.isOneEntry() {
+		return lost // it says whether a part of the entry remains
 	}
 	return err
+}
+
+// compareStates is each without the changes. It visits all keys of both states.
+func (s span) compareStates(ctx context.Context, start []byte, visit func(Difference) error) error {
+	states := comparison{storedKeys{s.earlier, s.prefix}, storedKeys{s.later, s.prefix}}
+	return states.each(ctx, start, func(key []byte, untouched bool) error {
+		if untouched {
+			return visit(Difference{Key: key})
+		}
+		d, err := states.read(key)
+		if err != nil {
+			return err
+		}
+		return visit(d)
+	})
+}
+
+// countUntouched returns the number of keys that have the same write in both states. The thinned
+// history cannot list a prefix with a busy key. For one entry that is no error, because its changes
+// are enough for each.
+func (s span) countUntouched(ctx context.Context) (count uint64, err error) {
+	err = s.later.ScanVersions(keys.KVKey(s.prefix), nil, func(_ []byte, index uint64) error {
+		if index <= s.earlier.Index() {
+			count++
+		}
+		return ctx.Err()
+	})
+	if errors.Is(err, ErrCompacted) && s.isOneEntry() {
+		return count, nil
+	}
+	return count, err
 }
 
 // Difference is a key in two states.
@@ -162,8 +187,26 @@ type Difference struct {
 	Key []byte
 	// Before and After are nil if the key does not exist in that state.
 	Before, After *record.KV
-	// Last is the key's last change between the states. Only Diff sets it.
+	// Last is the key's last change between the states. Only Diff always sets it.
 	Last Version
+
+	// readAhead is as in history.KeyChange.
+	readAhead int
+}
+
+// differenceOf converts a change. It sets Last for a deletion.
+func differenceOf(c history.KeyChange) Difference {
+	d := Difference{Key: c.Key, Before: c.Before, After: c.After, readAhead: c.ReadAhead}
+	if c.DeletedAt > 0 {
+		d.Last = deletionAt(c.DeletedAt, c.Annotation)
+	}
+	return d
+}
+
+// reversed returns the difference that undoes d. It keeps Last, the change that it replaces.
+func (d Difference) reversed() Difference {
+	d.Before, d.After = d.After, d.Before
+	return d
 }
 
 // Kind returns wire.KeyCreated, wire.KeyUpdated or wire.KeyDeleted.

@@ -90,16 +90,16 @@ type merger struct {
 	spent int
 }
 
-// revertKey is planner.rollBackKey, but merges a key that was edited again.
-func (m *merger) revertKey(key []byte) error {
-	change, errChange := comparison{storedKeys{view: m.before}, storedKeys{view: m.after}}.read(key)
-	now, errNow := request.OptionalKV(m.now, key)
-	if err := cmp.Or(errChange, errNow); err != nil {
+// revert is planner.revert, but merges a key that was edited again.
+func (m *merger) revert(change Difference) error {
+	key := change.Key
+	now, err := request.OptionalKV(m.now, key)
+	if err != nil {
 		return err
 	}
 	v := Versions{Before: change.Before, After: change.After, Now: now}
 	if !v.NeedsMerge() {
-		return m.plan.rollBackKey(key, m.before)
+		return m.plan.revert(change, m.before)
 	}
 	if reason := v.CheckMergeable(); reason != nil {
 		return m.refuse(key, v, reason)

@@ -152,13 +152,21 @@ func (c *committer) withoutChanged(chunk []plannedWrite, earlier *earlierAttempt
 	defer v.Close()
 	for _, w := range chunk {
 		op := w.op
-		since, err := comparison{storedKeys{view: w.from}, storedKeys{view: v}}.read(op.Key)
+		if v.Index() == w.from.Index() && !w.merged { // merger.addDone sets a condition that fails
+			rest = append(rest, w)
+			continue
+		}
+		current, err := request.OptionalKV(v, op.Key)
+		since := Difference{Key: op.Key, After: current}
+		unchanged := current.GetModifyIndex() == op.GetCas()
+		if err == nil && !unchanged {
+			since.Before, err = request.OptionalKV(w.from, op.Key)
+		}
 		if err != nil {
 			return nil, err
 		}
-		current := since.After
 		switch {
-		case current.GetModifyIndex() == op.GetCas(): // unchanged
+		case unchanged:
 			rest = append(rest, w)
 		case ChangedBack(since) && op.GetCas() == since.Before.GetModifyIndex():
 			// Only the original condition moves. Otherwise a client that keeps writing the same

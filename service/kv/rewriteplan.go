@@ -125,15 +125,17 @@ func (p *planner) replacedWrite(d Difference) (Version, error) {
 		}
 		p.report.newest = newest
 	}
-	state := p.report.newest
-	stored, err := request.OptionalKV(state, d.Key)
-	if err != nil {
-		return Version{}, err
-	}
-	// Another content is a conflict, or the write of an earlier attempt. So is any later write
-	// with a TTL; see ChangedBack.
-	if !Satisfies(stored, d.Before) || stored.GetDeadline() != 0 {
-		state, stored = p.commit.from, d.Before
+	state, stored := p.commit.from, d.Before
+	if newest := p.report.newest; newest.Index() != state.Index() {
+		now, err := request.OptionalKV(newest, d.Key)
+		if err != nil {
+			return Version{}, err
+		}
+		// Another content is a conflict, or the write of an earlier attempt. So is any later write
+		// with a TTL; see ChangedBack.
+		if Satisfies(now, d.Before) && now.GetDeadline() == 0 {
+			state, stored = newest, now
+		}
 	}
 	if stored != nil {
 		return versionOf(stored), nil
@@ -142,5 +144,8 @@ func (p *planner) replacedWrite(d Difference) (Version, error) {
 		return Version{}, nil
 	}
 	p.searches++
+	if state.Index() == p.commit.from.Index() && d.Last.Index > 0 {
+		return d.Last, nil
+	}
 	return lastDeletion(p.ctx, state, d.Key)
 }

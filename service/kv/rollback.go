@@ -100,25 +100,29 @@ func (p *planner) finishRollback() (wire.RolledBack, error) {
 }
 
 // rollBackPrefix is rollBackKey for all keys with a prefix.
-func (p *planner) rollBackPrefix(prefix []byte, to request.View) error {
+func (p *planner) rollBackPrefix(prefix []byte, to request.View) (err error) {
 	both := span{earlier: to, later: p.commit.from, prefix: prefix}
-	return both.each(p.ctx, nil, func(key []byte, untouched bool) error {
-		if untouched {
-			p.report.unchanged++
-			return nil
-		}
-		return p.rollBackKey(key, to)
-	})
+	p.report.unchanged, err = both.countUntouched(p.ctx)
+	if err != nil {
+		return err
+	}
+	return both.each(p.ctx, nil, 0, func(change Difference) error { return p.revert(change, to) })
 }
 
 // rollBackKey adds the write that returns a key to an earlier state, or counts why it has none.
 func (p *planner) rollBackKey(key []byte, to request.View) error {
-	d, err := comparison{storedKeys{view: p.commit.from}, storedKeys{view: to}}.read(key)
-	if d.Before == nil && d.After == nil {
+	change, err := comparison{storedKeys{view: to}, storedKeys{view: p.commit.from}}.read(key)
+	if err != nil {
 		return err
 	}
-	if err != nil || !p.needsWrite(d) {
-		return err
+	return p.revert(change, to)
+}
+
+// revert is rollBackKey for a key whose change since the state to has been read.
+func (p *planner) revert(change Difference, to request.View) error {
+	d := change.reversed()
+	if (d.Before == nil && d.After == nil) || !p.needsWrite(d) {
+		return nil
 	}
 	ephemeral, err := isEphemeral(to, d.After)
 	if err != nil {
@@ -126,7 +130,7 @@ func (p *planner) rollBackKey(key []byte, to request.View) error {
 	}
 	deadline := d.After.GetDeadline()
 	if ephemeral || (deadline != 0 && deadline <= p.node.ClusterTime()) {
-		p.report.skipped.add(key)
+		p.report.skipped.add(d.Key)
 		return nil
 	}
 	if deadline == 0 {

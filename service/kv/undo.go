@@ -21,7 +21,7 @@ import (
 // Suppose that entry 500 changed the key pool from 10 to 2 last week. The user finds that index
 // with `konsul kv log`. The engine has long discarded the old version, but the history has the
 // record before and after each change (internal/persistence/history/recorder.go). Undo asks this
-// node's history which keys entry 500 changed, and reads each at the indexes 499 and 500. It then
+// node's history which keys entry 500 changed, and what they were before and after it. It then
 // proposes an ordinary transaction through Raft: "set pool to 10 if its modify index is still 500".
 // In the same way it deletes a key that the entry created, and restores one that it deleted. The
 // transaction carries the values, so the other nodes need no history to apply it.
@@ -162,12 +162,12 @@ func (u *undoer) run() (wire.RolledBack, error) {
 	return result, err
 }
 
-// revertKey plans the write that reverts one key, if it needs one.
-func (u *undoer) revertKey(key []byte) error {
+// revert plans the write that reverts the change of one key, if it needs one.
+func (u *undoer) revert(change Difference) error {
 	if u.merger != nil {
-		return u.merger.revertKey(key)
+		return u.merger.revert(change)
 	}
-	return u.plan.rollBackKey(key, u.before)
+	return u.plan.revert(change, u.before)
 }
 
 // addNamedKeys adds the writes that revert u.Keys. It checks all names first, so that a typo
@@ -175,11 +175,12 @@ func (u *undoer) revertKey(key []byte) error {
 func (u *undoer) addNamedKeys() error {
 	names := slices.SortedFunc(slices.Values(u.Keys), bytes.Compare)
 	names = slices.CompactFunc(names, bytes.Equal)
+	states := comparison{storedKeys{view: u.before}, storedKeys{view: u.after}}
 	for _, key := range names {
 		if err := u.plan.mayWrite(key); err != nil {
 			return err
 		}
-		d, err := comparison{storedKeys{view: u.before}, storedKeys{view: u.after}}.read(key)
+		d, err := states.read(key)
 		if err != nil {
 			return err
 		}
@@ -190,7 +191,11 @@ func (u *undoer) addNamedKeys() error {
 		}
 	}
 	for _, key := range names {
-		if err := u.revertKey(key); err != nil {
+		change, err := states.read(key) // keeping all values would take too much memory
+		if err == nil {
+			err = u.revert(change)
+		}
+		if err != nil {
 			return err
 		}
 	}
@@ -227,14 +232,15 @@ func (u *undoer) addAllKeys() error {
 	// Accept lost keys only if the survey has seen that some are lost. If the history loses the
 	// first one now, the undo must fail, or its result would claim to be complete.
 	options := history.EntryOptions{Partial: found.lost != nil}
-	return u.after.Changed(u.plan.ctx, options, func(key []byte) error {
+	return u.after.Changed(u.plan.ctx, options, func(change history.KeyChange) error {
+		key := change.Key
 		if found.hidden && !allows(c, acl.Read, key) {
 			return nil // a partial undo omits the hidden keys
 		}
 		if err := u.plan.mayWrite(key); err != nil { // the policies may have changed since the survey
 			return err
 		}
-		return u.revertKey(key)
+		return u.revert(differenceOf(change))
 	})
 }
 
@@ -273,7 +279,8 @@ func (s changeSurvey) isIncomplete() bool { return s.hidden || s.lost != nil }
 // surveyChange finds the kinds of keys in the change at the index of v, which must be unfiltered.
 func surveyChange(ctx context.Context, c *request.Caller, v request.View) (s changeSurvey, err error) {
 	writesAll := c.Allows(permission.OnAll(acl.Keys, acl.Write))
-	visit := func(key []byte) error {
+	visit := func(change history.KeyChange) error {
+		key := change.Key
 		if !allows(c, acl.Read, key) {
 			s.hidden = true
 			return nil

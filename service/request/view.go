@@ -88,9 +88,14 @@ func (v *filteredView) Log(
 	return v.all.Log(ctx, o, visit)
 }
 
-func (v *filteredView) Changed(ctx context.Context, o history.EntryOptions, fn func(key []byte) error) error {
+func (v *filteredView) Changed(ctx context.Context, o history.EntryOptions, fn func(history.KeyChange) error) error {
 	o.Allowed = func(key []byte) (bool, []byte) { return v.allows(key, acl.Read) }
-	return v.all.Changed(ctx, o, fn)
+	return v.all.Changed(ctx, o, func(c history.KeyChange) error {
+		if !v.reader.Identity().AllowsName(acl.Keys, c.Key, acl.Read) { // the history reads ahead
+			return nil
+		}
+		return fn(c)
+	})
 }
 
 // allows reports whether the reader has a level on a key. If not, next is the next key on which it

@@ -20,6 +20,9 @@ const (
 	// An index with more changes or bytes is read again forward, instead of reversed in memory.
 	maxReversedChanges = 256
 	maxReversedBytes   = 4 << 20
+	// maxSkippedBytes is the size of an index up to which reading past it again is cheaper than a
+	// new search, which may read thousands of keys.
+	maxSkippedBytes = 1 << 20
 	// lastWritesBytes is how much one scan of the keys collects for the time before the history.
 	lastWritesBytes = 2 << 20
 	// positionBytes is the memory of a LogPosition besides its key.
@@ -164,7 +167,7 @@ func (s *logScan) visitAll(ctx, search context.Context) (err error) {
 		s.After = LogPosition{Index: s.index + 1}
 	}
 	if len(s.After.Key) > 0 && s.After.Index > max(s.Since, s.start) {
-		err = s.visitForward(ctx, s.After.Index, append(keys.KVKey(s.After.Key), 0))
+		_, err = s.visitForward(ctx, s.After)
 	}
 	for more := true; more && err == nil; {
 		more, err = s.visitBackward(ctx, search)
@@ -175,13 +178,16 @@ func (s *logScan) visitAll(ctx, search context.Context) (err error) {
 	return err
 }
 
-// visitBackward visits the indexes below After. It returns true after a large one, so that the next
-// call skips the rest of its blocks.
+// visitBackward visits the indexes below After. It returns true after a very large one, so that the
+// next call skips the rest of its blocks.
 func (s *logScan) visitBackward(ctx, search context.Context) (more bool, err error) {
 	var held []changelog.Change // of one index
 	size := 0
 	changes := s.h.keys.between(max(s.Since, s.start), s.After.Index-1).Remaining()
 	for c, err := range changes.Backward(search, s.filter(nil)) {
+		if err == nil && c.Index == s.After.Index { // visitForward has visited it
+			continue
+		}
 		if err == nil && len(held) > 0 && c.Index != held[0].Index {
 			err = s.visitReversed(ctx, held)
 			held, size = held[:0], 0
@@ -192,7 +198,11 @@ func (s *logScan) visitBackward(ctx, search context.Context) (more bool, err err
 		held = append(held, c)
 		size += len(c.Before) + len(c.After)
 		if len(held) > maxReversedChanges || size > maxReversedBytes {
-			return true, s.visitForward(ctx, c.Index, nil)
+			read, err := s.visitForward(ctx, LogPosition{Index: c.Index})
+			if err != nil || read > maxSkippedBytes {
+				return true, err
+			}
+			held, size = held[:0], 0
 		}
 	}
 	if len(held) == 0 {
@@ -212,18 +222,24 @@ func (s *logScan) visitReversed(ctx context.Context, changes []changelog.Change)
 	return nil
 }
 
-// visitForward visits the changes of one index, from a stored key on.
-func (s *logScan) visitForward(ctx context.Context, index uint64, from []byte) error {
-	for c, err := range s.h.keys.between(index-1, index).Remaining().Forward(ctx, s.filter(from)) {
+// visitForward visits the changes of one index, after a key unless that is empty. It returns their
+// size in bytes.
+func (s *logScan) visitForward(ctx context.Context, after LogPosition) (size int, err error) {
+	changes, err := s.h.keys.entryFrom(after.Index, after.Key)
+	if err != nil {
+		return 0, err
+	}
+	for c, err := range changes.Forward(ctx, s.filter(append(keys.KVKey(after.Key), 0))) {
 		if err == nil {
 			err = s.visitChange(ctx, c)
 		}
 		if err != nil {
-			return err
+			return 0, err
 		}
+		size += positionBytes + len(c.Key) + len(c.Before) + len(c.After)
 	}
-	s.endIndex(index)
-	return nil
+	s.endIndex(after.Index)
+	return size, nil
 }
 
 func (s *logScan) endIndex(index uint64) {

@@ -224,65 +224,6 @@ func (r Reader) DeletedAt(ctx context.Context, key []byte) (index uint64, err er
 	return last.Index, err
 }
 
-// EntryOptions selects changes of one entry.
-type EntryOptions struct {
-	// Prefix and Allowed are as in LogOptions.
-	Prefix  []byte
-	Allowed func(key []byte) (ok bool, next []byte)
-	// After omits the keys up to this one.
-	After []byte
-	// Partial accepts an entry that has lost changes, if a selected one remains.
-	Partial bool
-}
-
-// Changed calls fn, in order, for the users' keys with a prefix that the entry at the state's index
-// has changed. fn may keep the key, and can read it in this state and the previous one. It needs no
-// other changes, so it also works beside busy keys in the thinned history.
-//
-// The error is a CompactedError if changes of the entry are missing.
-func (r Reader) Changed(ctx context.Context, o EntryOptions, fn func(key []byte) error) error {
-	if err := r.h.Wait(ctx, r.index); err != nil {
-		return err
-	}
-	f := prefixFilter(keys.KVKey(o.Prefix), nil)
-	f.Allowed = (&LogOptions{Allowed: o.Allowed}).allowed
-	if err := r.checkEntry(ctx, f, o.Partial); err != nil {
-		return err
-	}
-	rest := prefixFilter(f.From, append(keys.KVKey(o.After), 0))
-	rest.Allowed = f.Allowed
-	for c, err := range r.h.keys.between(r.index-1, r.index).Remaining().Forward(ctx, rest) {
-		if err == nil {
-			err = fn(bytes.Clone(c.Key[len(keys.KVPrefix):]))
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return r.checkEntry(ctx, f, o.Partial) // the entry may have been thinned meanwhile
-}
-
-// checkEntry returns the error of Changed.
-func (r Reader) checkEntry(ctx context.Context, f changelog.Filter, partial bool) error {
-	entry := r.h.keys.between(r.index-1, r.index)
-	if entry.LastMissing(f) == 0 {
-		return nil
-	}
-	whole, err := r.h.keys.IsWhole(ctx, r.index)
-	if err != nil || whole {
-		return err
-	}
-	refusal := &CompactedError{Oldest: r.h.oldest(&r.h.keys, f)}
-	for _, err := range entry.Remaining().Forward(ctx, f) {
-		if err != nil || partial {
-			return err
-		}
-		refusal.Partial = true
-		break
-	}
-	return refusal
-}
-
 // ChangedKeys calls fn, in order, for the stored keys of users that may have changed after since.
 // before reads the record that the key's first such change has replaced; nil if there is none.
 func (r Reader) ChangedKeys(

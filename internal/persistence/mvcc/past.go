@@ -126,7 +126,7 @@ func (v *View) DeletedAt(ctx context.Context, key []byte) (index uint64, err err
 }
 
 // Changed visits the users' keys that the view's entry has changed; see [history.Reader.Changed].
-func (v *View) Changed(ctx context.Context, o history.EntryOptions, fn func(key []byte) error) error {
+func (v *View) Changed(ctx context.Context, o history.EntryOptions, fn func(history.KeyChange) error) error {
 	if v.engine == nil {
 		return ErrClosed
 	}

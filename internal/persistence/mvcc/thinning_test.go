@@ -183,8 +183,8 @@ func (w *writer) changed(index uint64, partial bool) (changed []string, err erro
 	v, err := w.db.ViewAt(index)
 	require.NoError(w.t, err)
 	defer v.Close()
-	err = v.Changed(w.t.Context(), history.EntryOptions{Partial: partial}, func(key []byte) error {
-		changed = append(changed, string(key))
+	err = v.Changed(w.t.Context(), history.EntryOptions{Partial: partial}, func(c history.KeyChange) error {
+		changed = append(changed, string(c.Key))
 		return nil
 	})
 	return changed, err
