@@ -1,8 +1,11 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
+	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
 	"fmt"
 	"net/http"
 	"strconv"
@@ -36,14 +39,14 @@ type Difference struct {
 
 type differenceJSON struct {
 	wire.EncodedKey
-	Kind    string    `json:"kind"`
-	Index   uint64    `json:"index,omitzero"`
-	Time    time.Time `json:"time,omitzero"`
-	Author  string    `json:"author,omitempty"`
-	Message string    `json:"message,omitempty"`
-	Undoes  uint64    `json:"undoes,omitzero"`
-	Before  *Entry    `json:"before,omitempty"`
-	After   *Entry    `json:"after,omitempty"`
+	Kind    string     `json:"kind"`
+	Index   uint64     `json:"index,omitzero"`
+	Time    time.Time  `json:"time,omitzero"`
+	Author  string     `json:"author,omitempty"`
+	Message string     `json:"message,omitempty"`
+	Undoes  uint64     `json:"undoes,omitzero"`
+	Before  *entryJSON `json:"before,omitempty"`
+	After   *entryJSON `json:"after,omitempty"`
 
 	Merged    bool   `json:"merged,omitzero"`
 	NotMerged string `json:"not_merged,omitzero"`
@@ -59,8 +62,8 @@ func (d Difference) MarshalJSON() ([]byte, error) {
 		Author:     d.Author,
 		Message:    d.Message,
 		Undoes:     d.Undoes,
-		Before:     d.Before,
-		After:      d.After,
+		Before:     d.Before.toJSON(),
+		After:      d.After.toJSON(),
 		Merged:     d.Merged,
 		NotMerged:  d.NotMerged,
 	})
@@ -72,9 +75,18 @@ func (d *Difference) UnmarshalJSON(b []byte) error {
 	if err := json.Unmarshal(b, &j); err != nil {
 		return err
 	}
+	return d.fromJSON(&j)
+}
+
+func (d *Difference) fromJSON(j *differenceJSON) error {
 	key, err := j.DecodeKey()
 	if err != nil {
 		return fmt.Errorf("decoding the key: %w", err)
+	}
+	before, errBefore := j.Before.entry()
+	after, errAfter := j.After.entry()
+	if err := cmp.Or(errBefore, errAfter); err != nil {
+		return err
 	}
 	*d = Difference{
 		Key:       string(key),
@@ -84,10 +96,28 @@ func (d *Difference) UnmarshalJSON(b []byte) error {
 		Author:    j.Author,
 		Message:   j.Message,
 		Undoes:    j.Undoes,
-		Before:    j.Before,
-		After:     j.After,
+		Before:    before,
+		After:     after,
 		Merged:    j.Merged,
 		NotMerged: j.NotMerged,
+	}
+	return nil
+}
+
+// differenceList decodes its elements in one pass. UnmarshalJSON would parse each of them twice.
+type differenceList []Difference
+
+// UnmarshalJSONFrom implements json.UnmarshalerFrom.
+func (l *differenceList) UnmarshalJSONFrom(decoder *jsontext.Decoder) error {
+	var list []differenceJSON
+	if err := jsonv2.UnmarshalDecode(decoder, &list); err != nil {
+		return err
+	}
+	*l = make(differenceList, len(list))
+	for i := range list {
+		if err := (*l)[i].fromJSON(&list[i]); err != nil {
+			return err
+		}
 	}
 	return nil
 }
@@ -110,6 +140,10 @@ type DiffPage struct {
 	Differences []Difference `json:"differences"`
 }
 
+// diffPageSize is the most differences that a node puts on a page. It reads the history once for
+// each page, so large pages cost less.
+const diffPageSize = 10_000
+
 // Diff calls visit with the keys that differ between two states, in byte order and in at least one
 // page, until visit returns an error. It omits the keys that the token may not read. ErrCompacted
 // means that the history does not reach back to From. Options: Stale, WithMeta.
@@ -123,15 +157,18 @@ func (c Changes) Diff(
 		req.set("prefix", o.Prefix)
 		req.set("after", after)
 		req.set("values", strconv.FormatBool(o.Values))
+		req.setUint("limit", diffPageSize)
 		req.setPoint("from", o.From)
 		req.setPoint("to", o.To)
 		var resp struct {
 			DiffPage
-			Next string `json:"next"`
+			Differences differenceList `json:"differences"`
+			Next        string         `json:"next"`
 		}
 		if err := c.client.call(ctx, req, &resp); err != nil {
 			return err
 		}
+		resp.DiffPage.Differences = resp.Differences
 		if err := visit(resp.DiffPage); err != nil || resp.Next == "" {
 			return err
 		}

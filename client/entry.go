@@ -59,10 +59,16 @@ type entryJSON struct {
 
 // MarshalJSON encodes the entry as the HTTP API does: a value that is not UTF-8 is in base64, and
 // "encoding" says so.
-func (e Entry) MarshalJSON() ([]byte, error) {
+func (e Entry) MarshalJSON() ([]byte, error) { return marshalPlain(e.toJSON()) }
+
+// toJSON returns nil for nil.
+func (e *Entry) toJSON() *entryJSON {
+	if e == nil {
+		return nil
+	}
 	value, encoding := wire.Encode(e.Value)
-	return marshalPlain(entryJSON{wire.KeyOf([]byte(e.Key)), value, encoding,
-		e.CreateIndex, e.ModifyIndex, e.Flags, e.LockIndex, e.Session, wire.Duration(e.ExpiresIn), e.Time, e.Author})
+	return &entryJSON{wire.KeyOf([]byte(e.Key)), value, encoding,
+		e.CreateIndex, e.ModifyIndex, e.Flags, e.LockIndex, e.Session, wire.Duration(e.ExpiresIn), e.Time, e.Author}
 }
 
 // marshalPlain does not escape <, > and &. The encoder that calls MarshalJSON does, if configured.
@@ -81,6 +87,15 @@ func (e *Entry) UnmarshalJSON(b []byte) error {
 		return err
 	}
 	return e.fromJSON(&j)
+}
+
+// entry returns nil for nil.
+func (j *entryJSON) entry() (*Entry, error) {
+	if j == nil {
+		return nil, nil
+	}
+	e := new(Entry)
+	return e, e.fromJSON(j)
 }
 
 func (e *Entry) fromJSON(j *entryJSON) error {
