@@ -69,7 +69,7 @@ func Lines(before, after string) iter.Seq[Line] {
 		if !exact {
 			p.print(Line{Kind: Note, Text: tooLarge})
 		}
-		if withoutSpace.Replace(before) == withoutSpace.Replace(after) {
+		if equalWithoutSpace(before, after) {
 			p.print(Line{Kind: Note, Text: onlySpace})
 		}
 		for len(edits) > 0 {
@@ -80,7 +80,22 @@ func Lines(before, after string) iter.Seq[Line] {
 	}
 }
 
-var withoutSpace = strings.NewReplacer(" ", "", "\t", "", "\r", "", "\n", "")
+// equalWithoutSpace ends at the first difference, and copies nothing.
+func equalWithoutSpace(a, b string) bool {
+	for ; ; a, b = a[1:], b[1:] {
+		a, b = skipSpace(a), skipSpace(b)
+		if a == "" || b == "" || a[0] != b[0] {
+			return a == "" && b == ""
+		}
+	}
+}
+
+func skipSpace(s string) string {
+	for s != "" && (s[0] == ' ' || s[0] == '\t' || s[0] == '\r' || s[0] == '\n') {
+		s = s[1:]
+	}
+	return s
+}
 
 // text is a string with the offsets of its lines, which take less memory than a []string.
 type text struct {

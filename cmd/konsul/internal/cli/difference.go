@@ -10,6 +10,9 @@ import (
 	"github.com/neogan74/konsul/internal/textdiff"
 )
 
+// outputBuffer is how many bytes of differences one system call writes.
+const outputBuffer = 64 << 10
+
 // entryDiff returns indented lines that show how the flags, the TTL and the value of a key differ.
 // An entry is nil if the key does not exist. The lines have no control characters except tabs.
 func entryDiff(before, after *client.Entry) string { return entryDiffHiding(before, after, false) }

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"bufio"
 	"fmt"
 	"io"
 
@@ -83,7 +84,8 @@ func (f *kvFlags) printDiff(
 	return err
 }
 
-func printDifferences(w io.Writer, all []client.Difference, hidesStored bool) error {
+func printDifferences(out io.Writer, all []client.Difference, hidesStored bool) error {
+	w := bufio.NewWriterSize(out, outputBuffer)
 	for _, d := range all {
 		title := d.Kind + " " + readable([]byte(d.Key))
 		if d.Index > 0 {
@@ -100,5 +102,5 @@ func printDifferences(w io.Writer, all []client.Difference, hidesStored bool) er
 			return err
 		}
 	}
-	return nil
+	return w.Flush()
 }

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"bufio"
 	"bytes"
 	"cmp"
 	"fmt"
@@ -62,7 +63,8 @@ func (p *prefixDiff) execute(cmd *cobra.Command, c *client.Client, read readFlag
 		defer stop()
 		side.next = next
 	}
-	if err := p.merge(cmd.OutOrStdout()); err != nil {
+	out := bufio.NewWriterSize(cmd.OutOrStdout(), outputBuffer)
+	if err := cmp.Or(p.merge(out), out.Flush()); err != nil {
 		return err
 	}
 	unpaired := p.kinds[wire.KeyCreated] + p.kinds[wire.KeyDeleted]

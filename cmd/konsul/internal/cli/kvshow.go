@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -201,7 +202,7 @@ type shownKeyJSON struct {
 }
 
 func (p *changePrinter) print(differences ...client.Difference) (err error) {
-	w := p.cmd.OutOrStdout()
+	w := bufio.NewWriterSize(p.cmd.OutOrStdout(), outputBuffer)
 	for _, d := range differences {
 		if p.json {
 			err = printJSON(w, shownKeyJSON{
@@ -230,7 +231,7 @@ func (p *changePrinter) print(differences ...client.Difference) (err error) {
 		p.printed++
 		p.expires = p.expires || (d.After != nil && d.After.ExpiresIn != 0)
 	}
-	return nil
+	return w.Flush()
 }
 
 func (p *changePrinter) printNotes(keys []string) {

@@ -82,6 +82,9 @@ func (e *escapingWriter) flush() {
 // escapeControls replaces invalid UTF-8, and the characters that a terminal would interpret or
 // hide, with escapes such as \x1b. It keeps tabs and newlines.
 func escapeControls(text string) string {
+	if !strings.ContainsFunc(text, func(r rune) bool { return r > '~' || (r < ' ' && r != '\t' && r != '\n') }) {
+		return text
+	}
 	var out strings.Builder
 	for char := range strings.SplitSeq(text, "") {
 		r, _ := utf8.DecodeRuneInString(char)
