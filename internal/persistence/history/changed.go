@@ -163,7 +163,8 @@ func (s *changedScan) visit(net changelog.Net) (err error) {
 	c := KeyChange{Key: userKey(net.Key), Before: before, After: after, ReadAhead: s.batch.Bytes}
 	if before != nil && after == nil {
 		c.DeletedAt = net.Index
-		if c.Annotation, err = s.annotationOf(net.Index); err != nil {
+		c.Annotation, err = s.annotationOf(net.Index)
+		if err != nil {
 			return err
 		}
 	}
