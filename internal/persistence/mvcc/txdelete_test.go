@@ -194,7 +194,8 @@ func TestHoldsAreTheSameOnEveryWay(t *testing.T) {
 
 			var got []string
 			u = db.NewUpdate(index + 1)
-			err = u.At(index+1).Holds([][]byte{[]byte(folder), []byte("none/")}, func(session string, key []byte) error {
+			prefixes := [][]byte{[]byte(folder), []byte("none/")}
+			err = u.At(index+1).Holds(prefixes, func(session string, key []byte) error {
 				got = append(got, session+" "+string(key))
 				return nil
 			})

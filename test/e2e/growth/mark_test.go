@@ -1,5 +1,5 @@
 // Package growth_test measures how the cost of each operation grows with the size of the data.
-// table_test.go has the operations, and bench/README.md describes the method.
+// table_test.go has the operations, and test/DESIGN.md describes the method.
 package growth_test
 
 import (
