@@ -108,7 +108,7 @@ func TestStalledConsumersLeavePagesForOthers(t *testing.T) {
 }
 
 // Each index changes one key of every program, so each block has changes for most of them. The
-// history is several times as large as its cache. Decoding a block allocates, so the allocated
+// history is about twice as large as its cache. Decoding a block allocates, so the allocated
 // bytes show how often that happens.
 func TestWatchesThatResumeTogetherShareTheDecoding(t *testing.T) {
 	testkit.Long(t)

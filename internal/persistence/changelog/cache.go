@@ -21,8 +21,6 @@ type cache struct {
 type blockID struct {
 	segment uint64
 	offset  int64
-	// byKey selects the order of the block's changes by their keys, instead of the changes.
-	byKey bool
 	// sparse selects the block as a sparseBlock.
 	sparse bool
 }

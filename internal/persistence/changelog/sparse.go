@@ -3,6 +3,8 @@ package changelog
 import (
 	"bytes"
 	"slices"
+	"sort"
+	"sync"
 )
 
 // sparseBlock is a change block for readers that want few of its changes. It decodes only those,
@@ -10,6 +12,9 @@ import (
 type sparseBlock struct {
 	plain []byte
 	heads []changeHead
+	// byKey has the places in heads, sorted by key. The first call of search sets it.
+	byKey  []int32
+	sorted sync.Once
 }
 
 // changeHead locates a change in its block. It has no pointers, so it costs the garbage collector
@@ -20,8 +25,8 @@ type changeHead struct {
 	start, keyEnd, keyLen uint32
 }
 
-// headBytes is the memory of a changeHead.
-const headBytes = 32
+// headBytes is the memory of a changeHead and of its place in byKey.
+const headBytes = 32 + 4
 
 func (b *sparseBlock) key(h *changeHead) []byte { return b.plain[h.keyEnd-h.keyLen : h.keyEnd] }
 
@@ -40,7 +45,7 @@ func decodeSparse(plain []byte) (*sparseBlock, error) {
 		heads = append(heads, changeHead{at, uint32(start), uint32(len(plain) - len(d.rest)), uint32(len(key))})
 		d.skipAfterKey()
 	}
-	return &sparseBlock{plain, slices.Concat(heads)}, d.err
+	return &sparseBlock{plain: plain, heads: slices.Concat(heads)}, d.err
 }
 
 // sparse is changes for a sparseBlock.
@@ -80,4 +85,55 @@ func (p *part) walkKey(offset int64, key []byte, backward bool, yield func(*Chan
 		}
 	}
 	return true, nil
+}
+
+// candidates returns changes of the block at an offset, among them all that match. A reader with a
+// Plan searches a cached block by key, because thousands of them may each want one of its changes.
+func (s *segment) candidates(offset int64, f Filter) ([]Change, error) {
+	if f.Plan == nil {
+		return s.changes(offset, f.uncached)
+	}
+	cached := s.log.cache.get(blockID{segment: s.id, offset: offset, sparse: true}) != nil
+	b, err := s.sparse(offset, false)
+	if err != nil {
+		return nil, err
+	}
+	var places []int32
+	if cached {
+		places = b.search(f)
+	} else {
+		f.Plan.Decoded++
+		places = b.scan(f) // sorting does not pay for a single reader
+	}
+	found := make([]Change, len(places))
+	for i, at := range places {
+		found[i] = b.change(&b.heads[at])
+	}
+	return found, nil
+}
+
+// scan returns the places in heads of the keys from f.From to f.To, in rising order.
+func (b *sparseBlock) scan(f Filter) (places []int32) {
+	for i := range b.heads {
+		if key := b.key(&b.heads[i]); bytes.Compare(key, f.From) >= 0 && !f.endsBefore(key) {
+			places = append(places, int32(i))
+		}
+	}
+	return places
+}
+
+// search is scan by binary search.
+func (b *sparseBlock) search(f Filter) []int32 {
+	keyAt := func(place int32) []byte { return b.key(&b.heads[place]) }
+	b.sorted.Do(func() {
+		b.byKey = slices.Concat(b.scan(Filter{})) // without spare capacity
+		slices.SortFunc(b.byKey, func(x, y int32) int { return bytes.Compare(keyAt(x), keyAt(y)) })
+	})
+	rest := b.byKey
+	low := sort.Search(len(rest), func(i int) bool { return bytes.Compare(keyAt(rest[i]), f.From) >= 0 })
+	rest = rest[low:]
+	high := sort.Search(len(rest), func(i int) bool { return f.endsBefore(keyAt(rest[i])) })
+	places := slices.Clone(rest[:high])
+	slices.Sort(places)
+	return places
 }

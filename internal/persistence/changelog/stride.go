@@ -1,12 +1,9 @@
 package changelog
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"math/big"
-	"slices"
-	"sort"
 )
 
 // strideBlocks is the length of a stride. The cache has space for several strides, so readers that
@@ -97,42 +94,6 @@ func (n *Plan) stride(p part, f Filter) (from, to Position, err error) {
 		}
 	}
 	return p.to, p.to, nil
-}
-
-// candidates returns changes of the block at an offset, among them all that match. A reader with a
-// Plan searches a cached block by key, because thousands of them may each want one of its changes.
-func (s *segment) candidates(offset int64, f Filter) ([]Change, error) {
-	if f.Plan == nil {
-		return s.changes(offset, f.uncached)
-	}
-	id := blockID{segment: s.id, offset: offset}
-	changes, cached := s.log.cache.get(id).([]Change)
-	if !cached {
-		f.Plan.Decoded++
-		return s.changes(offset, false)
-	}
-	id.byKey = true
-	order, cached := s.log.cache.get(id).([]int32)
-	if !cached {
-		order = make([]int32, len(changes))
-		for i := range order {
-			order[i] = int32(i)
-		}
-		slices.SortFunc(order, func(a, b int32) int { return bytes.Compare(changes[a].Key, changes[b].Key) })
-		s.log.cache.put(id, cachedBlock{order, 4*len(order) + itemBytes})
-	}
-	low := sort.Search(len(order), func(i int) bool { return bytes.Compare(changes[order[i]].Key, f.From) >= 0 })
-	order = order[low:]
-	order = order[:sort.Search(len(order), func(i int) bool { return f.endsBefore(changes[order[i]].Key) })]
-	if len(order) > len(changes)/4 { // a copy would cost more than it saves
-		return changes, nil
-	}
-	found := make([]Change, len(order))
-	for i, at := range order {
-		found[i] = changes[at]
-	}
-	slices.SortFunc(found, func(a, b Change) int { return a.compare(b.Position) })
-	return found, nil
 }
 
 // Stride returns a short part of a range that has its next matching changes, if there are any. The
