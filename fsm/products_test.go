@@ -2,7 +2,6 @@ package fsm_test
 
 import (
 	"fmt"
-	"runtime"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -13,6 +12,7 @@ import (
 	"github.com/neogan74/konsul/fsm/command"
 	. "github.com/neogan74/konsul/fsm/fsmtest"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
@@ -49,14 +49,12 @@ func TestAnEntryReadsNoLargeValueThatItDoesNotNeed(t *testing.T) {
 			m.Txn(DeletePrefix("a/")) // empties the cache of records
 			l := m.Entry(Command{Type: command.TypeOf(message), Message: message, Stamp: int64(time.Hour)})
 
-			var before, after runtime.MemStats
 			synctest.Wait()
-			runtime.ReadMemStats(&before)
-			res := m.Apply(l).(*command.Result)
-			synctest.Wait()
-			runtime.ReadMemStats(&after)
-			require.True(t, res.Succeeded, name)
-			require.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(command.MaxValueLen), name)
+			allocated := testkit.Allocated(func() {
+				require.True(t, m.Apply(l).(*command.Result).Succeeded, name)
+				synctest.Wait()
+			})
+			require.Less(t, allocated, command.MaxValueLen, name)
 		})
 	}
 }

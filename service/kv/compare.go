@@ -141,7 +141,8 @@ func (s span) each(ctx context.Context, start []byte, expected int, visit func(D
 		return visitErr
 	}
 	lost := s.later.Changed(ctx, o, func(c history.KeyChange) error { return track(differenceOf(c)) })
-	if visitErr != nil || !errors.Is(lost, ErrCompacted) || (visited && s.isOneEntry()) {
+	lacks := errors.Is(lost, ErrCompacted) || errors.Is(lost, history.ErrBehind)
+	if visitErr != nil || !lacks || (visited && s.isOneEntry()) {
 		return lost
 	}
 	err := s.compareStates(ctx, start, track)

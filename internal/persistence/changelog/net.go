@@ -77,11 +77,17 @@ func (r Range) Net(ctx context.Context, o NetOptions) iter.Seq2[NetBatch, error]
 			case err != nil:
 				yield(NetBatch{}, err)
 				return
-			case len(n.Keys) == 0, !yield(n.NetBatch, nil), !n.more:
+			case len(n.Keys) == 0:
 				return
 			}
 			o.From = successor(n.Keys[len(n.Keys)-1].Key)
 			count = max(maxBatchBytes/8*7/(n.Bytes/len(n.Keys)), 1) // leaves room for larger records
+			// A key without a change in the range may be a dropped one, whose name must not show.
+			dropped := r.log.droppedSince(Position{})
+			n.Keys = slices.DeleteFunc(n.Keys, func(net Net) bool { return net.Index == 0 && dropped.cover(net.Key, 0) })
+			if !yield(n.NetBatch, nil) || !n.more {
+				return
+			}
 		}
 	}
 }

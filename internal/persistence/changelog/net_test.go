@@ -4,11 +4,12 @@ import (
 	"bytes"
 	"maps"
 	"math/rand/v2"
-	"runtime"
 	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 func mayAlwaysRemain([]byte) (bool, error) { return true, nil }
@@ -50,14 +51,6 @@ func (m *model) net(after, upTo uint64, f Filter) (all []Net) {
 		}
 	}
 	return all
-}
-
-func allocatedBytes(fn func()) int {
-	var before, after runtime.MemStats
-	runtime.ReadMemStats(&before)
-	fn()
-	runtime.ReadMemStats(&after)
-	return int(after.TotalAlloc - before.TotalAlloc)
 }
 
 func TestNetHasTheFirstAndTheLastRecordOfEachKey(t *testing.T) {
@@ -102,7 +95,7 @@ func TestNetReadsABlockOnceForManyKeys(t *testing.T) {
 	const keys, valueBytes = 5000, 500
 	n := scattered(t, keys, func(int) int { return valueBytes })
 	var found []Net
-	allocated := allocatedBytes(func() { found = n.net(0, keys, NetOptions{MayRemain: mayAlwaysRemain}) })
+	allocated := testkit.Allocated(func() { found = n.net(0, keys, NetOptions{MayRemain: mayAlwaysRemain}) })
 	require.Len(t, found, keys)
 	require.Less(t, allocated, 8*keys*valueBytes, "a search for each key would read 65 times the log")
 }
@@ -111,7 +104,7 @@ func TestNetReadsNoChangesOfKeysThatHaveComeAndGone(t *testing.T) {
 	const keys, valueBytes = 200, 50_000
 	n := scattered(t, keys, func(int) int { return valueBytes })
 	gone := NetOptions{MayRemain: func([]byte) (bool, error) { return false, nil }}
-	require.Less(t, allocatedBytes(func() { require.Empty(t, n.net(0, keys, gone)) }), keys*valueBytes/10)
+	require.Less(t, testkit.Allocated(func() { require.Empty(t, n.net(0, keys, gone)) }), keys*valueBytes/10)
 }
 
 func TestABatchStaysBoundedIfLargeRecordsFollowSmallOnes(t *testing.T) {
@@ -123,7 +116,7 @@ func TestABatchStaysBoundedIfLargeRecordsFollowSmallOnes(t *testing.T) {
 func TestTheSearchOfAKeyDecodesOnlyItsChange(t *testing.T) {
 	const keys = 5000
 	n := scattered(t, keys, func(int) int { return 10 })
-	allocated := allocatedBytes(func() {
+	allocated := testkit.Allocated(func() {
 		for _, want := range n.model.changes[:3000] { // in several blocks
 			if want.Index%100 == 0 {
 				c, err := n.Range(After(0), After(keys)).First(want.Key)
@@ -133,4 +126,23 @@ func TestTheSearchOfAKeyDecodesOnlyItsChange(t *testing.T) {
 		}
 	})
 	require.Less(t, allocated, 3000*itemBytes)
+}
+
+// Both changes are in one block, so the list of keys leads to the dropped one, too.
+func TestNetNamesNoDroppedKey(t *testing.T) {
+	m := &model{last: 3, changes: []Change{
+		{Position: Position{Index: 1}, Key: []byte("kv:secret/name"), Before: []byte("1")},
+		{Position: Position{Index: 3}, Key: []byte("kv:secret/new"), After: []byte("2")},
+	}}
+	n := newNode(t, m, maxSegmentBytes, Options{})
+	n.apply(0, m.last)
+	n.DropPrefixes([]DroppedPrefix{{Prefix: []byte("secret/"), Index: 2}})
+	var names []string
+	for batch, err := range n.Range(After(2), After(3)).Net(t.Context(), NetOptions{MayRemain: mayAlwaysRemain}) {
+		require.NoError(t, err)
+		for _, net := range batch.Keys {
+			names = append(names, string(net.Key))
+		}
+	}
+	require.Equal(t, []string{"kv:secret/new"}, names)
 }

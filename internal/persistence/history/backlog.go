@@ -193,7 +193,7 @@ func (b *Backlog) readPage(
 			Value:   bytes.Clone(c.After),
 			Deleted: c.After == nil,
 		})
-		size += len(c.Key) + len(c.After)
+		size += len(c.Key) + len(c.Before) + len(c.After) // it decodes both while others wait for their turn
 	}
 	return page, upTo, nil
 }

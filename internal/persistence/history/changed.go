@@ -4,12 +4,20 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"time"
 
 	"github.com/neogan74/konsul/internal/persistence/changelog"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
+
+// ErrBehind means that the recorder is busy with earlier changes, such as a huge deletion.
+var ErrBehind = errors.New("the history does not have these changes yet")
+
+// behindAfter is how long Changed waits for the changes of several entries.
+const behindAfter = time.Second
 
 // EntryOptions selects changes of the entry at a state's index.
 type EntryOptions struct {
@@ -44,10 +52,16 @@ type KeyChange struct {
 // keys. One entry needs no other changes, so it also works beside busy keys in the thinned history.
 //
 // The error is a CompactedError if changes are missing. With Earlier, fn has then got all keys up
-// to its last one.
+// to its last one, and the error is ErrBehind if the recorder takes long to reach the index.
 func (r Reader) Changed(ctx context.Context, o EntryOptions, fn func(KeyChange) error) error {
-	if err := r.h.Wait(ctx, r.index); err != nil {
-		return err
+	recorded := ctx
+	if o.Earlier > 0 {
+		var cancel context.CancelFunc
+		recorded, cancel = context.WithTimeoutCause(ctx, behindAfter, ErrBehind)
+		defer cancel()
+	}
+	if err := r.h.Wait(recorded, r.index); err != nil {
+		return cmp.Or(ctx.Err(), context.Cause(recorded), err)
 	}
 	f := prefixFilter(keys.KVKey(o.Prefix), nil)
 	f.Allowed = (&LogOptions{Allowed: o.Allowed}).allowed

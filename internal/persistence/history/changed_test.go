@@ -2,13 +2,14 @@ package history
 
 import (
 	"fmt"
-	"runtime"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
 // putMany commits keys with consecutive numbers.
@@ -48,13 +49,12 @@ func TestAPageOfALargeEntryDoesNotReadThePreviousPages(t *testing.T) {
 		e := openTest(t, Options{})
 		putMany(t, e, 1, 0, count, valueBytes)
 		e.checkpoint(t)
-		var start, end runtime.MemStats
-		runtime.ReadMemStats(&start)
-		first, err := page(e.reader(1))
-		runtime.ReadMemStats(&end)
+		var first []byte
+		var err error
+		allocated := testkit.Allocated(func() { first, err = page(e.reader(1)) })
 		require.NoError(t, err)
 		require.Equal(t, "010001", string(first))
-		require.Less(t, int(end.TotalAlloc-start.TotalAlloc), count/2*valueBytes, name)
+		require.Less(t, allocated, count/2*valueBytes, name)
 	}
 }
 
@@ -77,4 +77,29 @@ func TestTheLogExaminesEachKeyAFewTimes(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, indexes*perIndex, visited)
 	require.Less(t, examined, 4*visited)
+}
+
+func TestAComparisonDoesNotWaitLongForTheRecorder(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		e := openTest(t, Options{})
+		putMany(t, e, 1, 0, 1, 1)
+		unrecorded := e.reader(3)
+		require.ErrorIs(t, unrecorded.Changed(t.Context(), EntryOptions{Earlier: 1}, nil), ErrBehind)
+	})
+}
+
+// A page is one turn, for which the watches of all other keys wait.
+func TestAPageOfDeletionsCountsTheirOldValues(t *testing.T) {
+	const count = 4 * pieceBytes / keys.MaxValueLen
+	e := openTest(t, Options{})
+	putMany(t, e, 1, 0, count, keys.MaxValueLen)
+	var deletions []string
+	for i := range count {
+		deletions = append(deletions, fmt.Sprintf("kv:%06d", i), "")
+	}
+	put(t, e, 2, deletions...)
+	page, complete, err := e.Backlog(allKeys, false).Next(t.Context(), 1, 2, count)
+	require.NoError(t, err)
+	require.Len(t, page, count/4)
+	require.EqualValues(t, 1, complete)
 }

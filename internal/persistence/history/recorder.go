@@ -22,8 +22,8 @@ import (
 //
 // To read a key at an old index, Reader.Get finds the key's first change after that index, and
 // returns the record before it. So pool was 10 at index 499. A key without a later change is still
-// in the engine. To undo entry 500, service/kv/undo.go lists its keys with Reader.Changed, reads
-// them at 499, and proposes these values as a new write.
+// in the engine. To undo entry 500, service/kv/undo.go reads its changes with Reader.Changed, and
+// proposes the old values as a new write.
 //
 // Changes stay for Limits.Retention, 30 days by default. If the files reach their size limit
 // earlier, the changes of frequently written keys go first. The logs know what they lack, so a read

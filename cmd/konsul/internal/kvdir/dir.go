@@ -159,5 +159,6 @@ func (d *Dir) Sync(ctx context.Context, state client.PrefixState) (Result, error
 	if err != nil {
 		return Result{}, err
 	}
+	d.wire.intact() // reads the own events, or the kernel would merge an equal foreign one into the last
 	return u.result(), nil
 }

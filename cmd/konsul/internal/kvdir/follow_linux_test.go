@@ -133,6 +133,16 @@ func TestTheNextChangeRepairsALargeDirectory(t *testing.T) {
 	}
 }
 
+func TestARenameOverTheNewestFileIsRepaired(t *testing.T) {
+	testkit.Long(t)
+	f := follow(t, alwaysScanned+1, Options{Follow: true})
+	edited := filepath.Join(t.TempDir(), "edited")
+	require.NoError(t, os.WriteFile(edited, []byte("edited"), 0o600))
+	f.change(map[string]string{"old/0/0": "new"})
+	require.NoError(t, os.Rename(edited, filepath.Join(f.path, "old/0/0")))
+	require.Equal(t, 1, f.change(nil).Written)
+}
+
 // The names are few, so that keys often become folders, and the other way round.
 func TestChangesHaveTheEffectOfWholeStates(t *testing.T) {
 	testkit.Long(t)

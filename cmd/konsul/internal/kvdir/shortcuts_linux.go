@@ -24,14 +24,17 @@ var syncfsReportsErrors = sync.OnceValue(func() bool {
 	return major > 5 || (major == 5 && minor >= 8)
 })
 
+// kind returns the magic number of the folder's file system; 0 if it is unknown.
+func (f *folder) kind() uint32 {
+	var stat unix.Statfs_t
+	_ = unix.Fstatfs(f.fd, &stat)
+	return uint32(stat.Type)
+}
+
 // isLocal reports whether the file system is known to be as durable after syncfs as after an fsync
 // of each file, and to report each change to inotify. FUSE and network file systems are not.
 func (f *folder) isLocal() bool {
-	var stat unix.Statfs_t
-	if unix.Fstatfs(f.fd, &stat) != nil {
-		return false
-	}
-	switch uint32(stat.Type) {
+	switch f.kind() {
 	case unix.EXT4_SUPER_MAGIC, unix.XFS_SUPER_MAGIC, unix.BTRFS_SUPER_MAGIC, unix.F2FS_SUPER_MAGIC,
 		unix.TMPFS_MAGIC, unix.OVERLAYFS_SUPER_MAGIC:
 		return true
@@ -39,10 +42,20 @@ func (f *folder) isLocal() bool {
 	return false
 }
 
+// foldsCase reports whether "db" and "DB" are one name in the folder. Only its list then shows to
+// which key a file belongs.
+func (f *folder) foldsCase() bool {
+	const casefold = 0x40000000 // FS_CASEFOLD_FL of linux/fs.h
+	flags, err := unix.IoctlGetUint32(f.fd, unix.FS_IOC_GETFLAGS)
+	return err == nil && flags&casefold != 0
+}
+
 // localDevice identifies the folder's file system. It returns 0 if syncFileSystem must not be used.
+// That includes an overlay, whose syncfs does not report the write errors of the layer below.
 func (f *folder) localDevice() uint64 {
 	var stat unix.Stat_t
-	if !syncfsReportsErrors() || !f.isLocal() || unix.Fstat(f.fd, &stat) != nil {
+	usable := syncfsReportsErrors() && f.isLocal() && f.kind() != unix.OVERLAYFS_SUPER_MAGIC
+	if !usable || unix.Fstat(f.fd, &stat) != nil {
 		return 0
 	}
 	return stat.Dev

@@ -28,9 +28,8 @@ type tripwire struct {
 	expected int // events that it has not read yet
 }
 
-// arm starts over, without any directory.
+// arm starts a disarmed tripwire, without any directory.
 func (t *tripwire) arm() {
-	t.disarm()
 	text, _ := os.ReadFile("/proc/sys/fs/inotify/max_user_watches")
 	limit, _ := strconv.Atoi(strings.TrimSpace(string(text))) // with 0, cover disarms
 	fd, err := unix.InotifyInit1(unix.IN_NONBLOCK | unix.IN_CLOEXEC)
@@ -51,7 +50,7 @@ func (t *tripwire) cover(dir *folder) {
 	}
 	t.watches--
 	_, err := unix.InotifyAddWatch(t.fd, "/proc/self/fd/"+strconv.Itoa(dir.fd), wireEvents)
-	if err != nil || t.watches < 0 || !dir.isLocal() {
+	if err != nil || t.watches < 0 || !dir.isLocal() || dir.foldsCase() {
 		t.disarm()
 	}
 }
