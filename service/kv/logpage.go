@@ -67,7 +67,7 @@ func (p *logPage) fill(o history.LogOptions, scan logScanner) (history.LogResult
 // has quiet keys, it adds only those: a job that writes 100 settings and changes one must show that
 // one.
 //
-// The history has no index of authors, so the search reads the noise of all others. It pauses
+// After a start, or among very many authors, the search reads the noise of all others. It pauses
 // early, or millions of such changes would keep the author's quiet ones off the page.
 func (p *logPage) beginWithNewest(o history.LogOptions, scan logScanner) (history.LogResult, error) {
 	o.PauseAfter /= 3

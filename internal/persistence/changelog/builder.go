@@ -100,6 +100,7 @@ func (s *segment) reopen() (err error) {
 			s.open.index(&c, offset)
 			s.count(&c)
 		}
+		s.authors.learn(offset, changes)
 		offset = next
 	}
 	s.open.file, err = os.OpenFile(s.path, os.O_WRONLY, 0)
@@ -117,6 +118,7 @@ func (s *segment) add(c *Change) error {
 	defer s.mu.Unlock()
 	s.open.index(c, s.size)
 	s.count(c)
+	s.authors.add(s.size, setOf(c.Author))
 	s.open.pending = appendChange(s.open.pending, c)
 	s.to = Position{c.Index, c.Seq + 1}
 	return nil

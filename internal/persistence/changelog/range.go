@@ -59,6 +59,8 @@ type Filter struct {
 	// SkipNoise leaves out the changes whose Kind is not quiet. Range.Keys then ignores a key
 	// in the segments that have no other change of it.
 	SkipNoise bool
+	// Authors, if not empty, lets a read leave out the changes of others. It excludes a Plan.
+	Authors []string
 	// Plan, if not nil, belongs to the one reader that uses this filter; see Range.Stride.
 	Plan *Plan
 	// uncached is for a copy of all changes, which would push the useful blocks out of the cache.
@@ -166,7 +168,7 @@ func (p *part) walk(ctx context.Context, f Filter, backward bool, yield func(*Ch
 		return false, err
 	}
 	for i, b := range inOrder(blocks, backward) {
-		if (wanted != nil && !wanted[i]) || (f.SkipNoise && b.noise) {
+		if (wanted != nil && !wanted[i]) || p.skips(b, f) {
 			continue
 		}
 		if err := ctx.Err(); err != nil {
@@ -182,6 +184,9 @@ func (p *part) walk(ctx context.Context, f Filter, backward bool, yield func(*Ch
 		if err != nil {
 			return false, err
 		}
+		if len(f.Authors) > 0 {
+			p.segment.authors.learn(b.offset, changes)
+		}
 		for _, c := range inOrder(changes, backward) {
 			if !p.has(c.Position) || !f.matches(c) {
 				continue
@@ -192,6 +197,11 @@ func (p *part) walk(ctx context.Context, f Filter, backward bool, yield func(*Ch
 		}
 	}
 	return true, nil
+}
+
+// skips reports whether a block has nothing for a filter, whatever its keys are.
+func (p *part) skips(b *changeBlock, f Filter) bool {
+	return (f.SkipNoise && b.noise) || p.segment.authors.exclude(b.offset, f.Authors)
 }
 
 func inOrder[T any](list []T, backward bool) iter.Seq2[int, *T] {
@@ -241,8 +251,8 @@ func (p *part) blocks(f Filter) (blocks []changeBlock, wanted []bool, err error)
 	low, high := p.among(all)
 	blocks = all[low:high]
 	toRead := len(blocks)
-	for i := 0; f.SkipNoise && i < len(blocks); i++ {
-		if blocks[i].noise {
+	for i := 0; (f.SkipNoise || len(f.Authors) > 0) && i < len(blocks); i++ {
+		if p.skips(&blocks[i], f) {
 			toRead--
 		}
 	}

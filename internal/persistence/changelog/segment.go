@@ -33,7 +33,8 @@ type segment struct {
 	// checked says which drops the file is free of. Log.mu guards it.
 	checked dropCheck
 	// lost is set when the segment is damaged or removed.
-	lost atomic.Bool
+	lost    atomic.Bool
+	authors blockAuthors
 
 	// mu guards the fields below. The writer needs it only to change them.
 	mu   sync.RWMutex

@@ -42,6 +42,9 @@ type LogOptions struct {
 	Prefix []byte
 	// Exact selects only the key that equals Prefix.
 	Exact bool
+	// Author, if not empty, lets the log leave out the changes of others. The name also stands for
+	// its unverified form.
+	Author string
 	// Since omits the changes up to this index.
 	Since uint64
 	// After starts the log after this position.
@@ -184,7 +187,7 @@ func (s *logScan) visitBackward(ctx, search context.Context) (more bool, err err
 	var held []changelog.Change // of one index
 	size := 0
 	changes := s.h.keys.between(max(s.Since, s.start), s.After.Index-1).Remaining()
-	for c, err := range changes.Backward(search, s.filter(nil)) {
+	for c, err := range changes.Backward(search, s.authorsFilter()) {
 		if err == nil && c.Index == s.After.Index { // visitForward has visited it
 			continue
 		}
@@ -297,6 +300,15 @@ func (s *logScan) filter(from []byte) changelog.Filter {
 	}
 	f.Allowed = s.allowed
 	f.SkipNoise = s.Noise != nil
+	return f
+}
+
+// authorsFilter is filter for a read that needs only the changes of LogOptions.Author.
+func (s *logScan) authorsFilter() changelog.Filter {
+	f := s.filter(nil)
+	if s.Author != "" && !record.IsClusterAuthor(s.Author) { // an expiry counts for the key's writer
+		f.Authors = []string{s.Author, s.Author + record.UnverifiedSuffix}
+	}
 	return f
 }
 

@@ -24,7 +24,7 @@ func (s *logScan) visited(began LogPosition, result LogResult) (after, upTo uint
 
 // sampleNoise calls Noise for some of the noise above one index and up to another.
 func (s *logScan) sampleNoise(ctx context.Context, after, upTo uint64) error {
-	f := s.filter(nil)
+	f := s.authorsFilter()
 	f.SkipNoise = false
 	step := (upTo-after)/noiseSamples + 1
 	for low := after; low < upTo; low += step {
