@@ -3,6 +3,8 @@ package cli
 import (
 	"bytes"
 	"fmt"
+	"os"
+	"runtime/debug"
 	"strings"
 	"time"
 
@@ -12,6 +14,14 @@ import (
 
 // outputBuffer is how many bytes of differences one system call writes.
 const outputBuffer = 64 << 10
+
+// collectRarely is for a command that prints a diff page by page. It keeps only one page, so Go
+// would collect several times for each, which takes over a third of the command's time.
+func collectRarely() {
+	if os.Getenv("GOGC") == "" {
+		debug.SetGCPercent(400)
+	}
+}
 
 // entryDiff returns indented lines that show how the flags, the TTL and the value of a key differ.
 // An entry is nil if the key does not exist. The lines have no control characters except tabs.

@@ -66,6 +66,7 @@ func (f *kvFlags) printDiff(
 ) error {
 	var from, to uint64
 	count := 0
+	collectRarely()
 	err := c.Changes().Diff(cmd.Context(), o, func(page client.DiffPage) error {
 		count += len(page.Differences)
 		if f.json {

@@ -153,6 +153,7 @@ func (p *changePrinter) printAll() error {
 		p.differs = p.differs || len(page.Differences) > 0
 		return p.print(page.Differences...)
 	}
+	collectRarely()
 	err := p.client.Changes().Diff(p.cmd.Context(), o, printPage, options...)
 	p.lost = errors.Is(err, client.ErrCompacted)
 	if p.printed > 0 || (err != nil && !p.lost) {
