@@ -102,14 +102,15 @@ func (c *call) catalogServices() error {
 	selects := len(wanted.meta)+len(wanted.instances.Tags) > 0 || wanted.instances.Worst != 0 ||
 		c.query.Get("filter") != ""
 	return c.respondList(registrystate.Scope{Names: !selects}, func(v *catalogView, l *list) error {
+		tagsOf := func(name string) (tags []string, listed bool, err error) {
+			if selects {
+				return v.selectedTags(name, &wanted, l.filter) // it selects instances
+			}
+			return v.Tags(name), true, nil
+		}
 		l.asObject()
 		for name := range v.serviceNames() {
-			tags, listed, err := []string(nil), true, error(nil)
-			if selects {
-				tags, listed, err = v.selectedTags(name, &wanted, l.filter) // it selects instances
-			} else {
-				tags = v.Tags(name)
-			}
+			tags, listed, err := tagsOf(name)
 			if listed && err == nil {
 				err = l.addStrings(name, tags)
 			}

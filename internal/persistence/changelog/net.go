@@ -84,7 +84,8 @@ func (r Range) Net(ctx context.Context, o NetOptions) iter.Seq2[NetBatch, error]
 			count = max(maxBatchBytes/8*7/(n.Bytes/len(n.Keys)), 1) // leaves room for larger records
 			// A key without a change in the range may be a dropped one, whose name must not show.
 			dropped := r.log.droppedSince(Position{})
-			n.Keys = slices.DeleteFunc(n.Keys, func(net Net) bool { return net.Index == 0 && dropped.cover(net.Key, 0) })
+			hidden := func(net Net) bool { return net.Index == 0 && dropped.cover(net.Key, 0) }
+			n.Keys = slices.DeleteFunc(n.Keys, hidden)
 			if !yield(n.NetBatch, nil) || !n.more {
 				return
 			}
