@@ -163,8 +163,14 @@ func pastValues(t *testing.T, c *harness.Client, key string) (values []string) {
 	return values
 }
 
-// largeValue is above the size from which the engine stores a record as a blob.
-var largeValue = strings.Repeat("large", 1000)
+// largeValue returns a value that the engine stores as a blob. Except in the first two fixtures, it
+// is large enough for the stub to have the record's head.
+func (f fixture) largeValue() string {
+	if version := filepath.Base(filepath.Dir(string(f))); version == "v0.1.0" || version == "format-7" {
+		return strings.Repeat("large", 1000)
+	}
+	return strings.Repeat("large", 3000)
+}
 
 // checkState compares a node with the writes of TestWriteFixtures.
 func (f fixture) checkState(t *testing.T, n *harness.Node) {
@@ -174,8 +180,12 @@ func (f fixture) checkState(t *testing.T, n *harness.Node) {
 	get(t, n.Client, "/kv/app/color", 200, `"value":"green"`, `"flags":42`, `"author":"bootstrap"`)
 	get(t, n.Client, "/kv/app/binary?raw=true", 200, "\x00\xff\x01")
 	get(t, n.Client, "/kv/app/ttl", 200, `"expires_in"`)
-	get(t, n.Client, "/kv/large/early?raw=true", 200, largeValue)
-	get(t, n.Client, "/kv/large/late?raw=true", 200, largeValue)
+	get(t, n.Client, "/kv/large/early?raw=true", 200, f.largeValue())
+	get(t, n.Client, "/kv/large/late?raw=true", 200, f.largeValue())
+	// An entry compares only the head.
+	early, err := n.Read(testkit.Context(t), "large/early", "")
+	require.NoError(t, err)
+	send(t, n.Client, "PUT", fmt.Sprint("/kv/large/early?cas=", early.ModifyIndex), f.largeValue())
 	set, err := n.Read(testkit.Context(t), "bulk/set", "")
 	require.NoError(t, err)
 	// Only the writes of a bulk entry share their index.

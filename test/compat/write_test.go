@@ -77,7 +77,7 @@ func (f fixture) write(t *testing.T) {
 	konsul("kv", "put", "app/deleted", "gone")
 	konsul("kv", "put", "app/ttl", "v", "--ttl", "24h")
 	send(t, n.Client, "PUT", "/kv/app/binary", "\x00\xff\x01")
-	konsul("kv", "put", "large/early", largeValue)
+	konsul("kv", "put", "large/early", f.largeValue())
 	session := konsul("session", "create", "--name", "holder", "--ttl", "24h", "--behavior", "delete")
 	konsul("kv", "put", "app/lock", "held", "--acquire", session)
 	konsul("service", "register", "web", "--address", "192.0.2.1", "--port", "8080", "--tag", "primary",
@@ -109,7 +109,7 @@ func (f fixture) write(t *testing.T) {
 	require.NotNil(t, index)
 	konsul("cluster", "snapshot")
 	konsul("kv", "put", "app/color", "green", "--flags", "42")
-	konsul("kv", "put", "large/late", largeValue)
+	konsul("kv", "put", "large/late", f.largeValue())
 	konsul("kv", "delete", "app/deleted")
 	konsul("kv", "delete", "delayed") // starts its lock delay
 	send(t, n.Client, "POST", "/bulk",
