@@ -250,7 +250,7 @@ func (p *parser) locate(ctx context.Context, err error) error {
 	}
 	where := fmt.Sprintf("line %d (byte %d)", at.line, at.offset)
 	if p.record != nil {
-		if len(p.record) <= keys.MaxKeyLen { // a longer name is no key, and may have megabytes
+		if len(p.record) <= 2*keys.MaxKeyLen { // a longer name may have megabytes
 			e.Key = p.record
 		}
 		where += fmt.Sprintf(", %q", apierror.ClipName(p.record))
