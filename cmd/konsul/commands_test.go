@@ -25,17 +25,7 @@ func TestCommandsWithANode(t *testing.T) {
 	if err := os.WriteFile(file, []byte(binary), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	has := func(o outcome, code int, texts ...string) {
-		t.Helper()
-		for _, text := range texts {
-			if !strings.Contains(o.stdout+o.stderr, text) {
-				t.Errorf("%q does not say %q", o.stdout+o.stderr, text)
-			}
-		}
-		if o.code != code {
-			t.Errorf("exit %d: %+v", o.code, o)
-		}
-	}
+	has := sayer(t)
 	has(konsul("", "kv", "put", "a//../b c", "hello", "--cas", "0"), 0, "a//../b c is set (index ")
 	konsul("", "kv", "get", "a//../b c").check(t, 0, "hello")
 	has(konsul("", "kv", "put", "a//../b c", "hello", "--cas", "0"), 1, "exists", "read the key again")
@@ -86,21 +76,46 @@ func TestCommandsWithANode(t *testing.T) {
 	has(konsul("", "kv", "put", "held", "w", "--release", id), 0, "released")
 	has(konsul("", "session", "destroy", id), 0, "is destroyed")
 	has(konsul("", "session", "renew", id), 3, "it was destroyed or has expired")
+	konsul("", "kv", "delete", "t").check(t, 0, "t is deleted\n")
+	konsul("", "kv", "delete", "t").check(t, 0, "t did not exist\n")
+}
+
+// It is not parallel: beside the other nodes of this process, a workload may not finish in time.
+func TestTheWorkloadsOfBench(t *testing.T) {
+	n := start(t, quickElection, "--data-dir="+t.TempDir())
+	konsul := func(args ...string) outcome {
+		return execute(t, "", append([]string{"--http-addr=" + strings.TrimPrefix(n.url, "http://")}, args...)...)
+	}
+	has := sayer(t)
 	for _, workload := range []string{"put", "get", "mixed"} {
-		has(konsul("", "bench", "--workload", workload, "--clients", "8", "--requests", "500", "--warmup", "0s",
+		has(konsul("bench", "--workload", workload, "--clients", "8", "--requests", "500", "--warmup", "0s",
 			"--keys", "2000"),
 			0, workload+", 8 clients", "500 requests", "p99.9")
 	}
-	has(konsul("", "bench", "--workload", "batch", "--clients", "2", "--requests", "40", "--warmup", "0s",
+	has(konsul("bench", "--workload", "batch", "--clients", "2", "--requests", "40", "--warmup", "0s",
 		"--keys", "2000"),
 		0, "batch, 2 clients, 2000 keys, values of 256 bytes: 40 requests of 100 keys in ", " keys/s\nLATENCY  p50")
-	has(konsul("", "bench", "--workload", "watch", "--clients", "8", "--writers", "2", "--requests", "100",
+	has(konsul("bench", "--workload", "watch", "--clients", "8", "--writers", "2", "--requests", "100",
 		"--warmup", "0s", "--keys", "2000"),
 		0, "watch, 8 watchers, 2 writers, 2000 keys, values of 256 bytes: 100 writes in ", "; 800 events, ",
 		"\nput       ", "\ndelivery  ",
 		"events: 0 missing, 0 duplicates, 0 out of order\n")
 	require.Regexp(t, "(?s)^2000 keys are deleted\n.*and 1980 more\n$",
-		konsul("", "kv", "delete", "bench/", "--prefix").stdout)
-	konsul("", "kv", "delete", "t").check(t, 0, "t is deleted\n")
-	konsul("", "kv", "delete", "t").check(t, 0, "t did not exist\n")
+		konsul("kv", "delete", "bench/", "--prefix").stdout)
+}
+
+// sayer returns a function that checks the exit code of a command, and texts in its output.
+func sayer(t *testing.T) func(o outcome, code int, texts ...string) {
+	t.Helper()
+	return func(o outcome, code int, texts ...string) {
+		t.Helper()
+		for _, text := range texts {
+			if !strings.Contains(o.stdout+o.stderr, text) {
+				t.Errorf("%q does not say %q", o.stdout+o.stderr, text)
+			}
+		}
+		if o.code != code {
+			t.Errorf("exit %d: %+v", o.code, o)
+		}
+	}
 }
