@@ -125,7 +125,9 @@ func TestTheSearchOfAKeyDecodesOnlyItsChange(t *testing.T) {
 			}
 		}
 	})
-	require.Less(t, allocated, 3000*itemBytes)
+	if !testkit.Race() { // the race detector allocates more
+		require.Less(t, allocated, 3000*itemBytes)
+	}
 }
 
 // Both changes are in one block, so the list of keys leads to the dropped one, too.

@@ -15,6 +15,7 @@ import (
 
 	"github.com/neogan74/konsul/internal/persistence/store"
 	"github.com/neogan74/konsul/internal/snapshot"
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
@@ -63,10 +64,10 @@ func TestReplace(t *testing.T) {
 				t.Fatal(string(v), found, err)
 			}
 			old.Close()
-			if !memory {
-				if got := fmt.Sprint(engineFiles(t, dir)); got != "[2 CURRENT LOCK history]" {
-					t.Fatal(got)
-				}
+			if !memory { // the recorder or the sweeper may be the last reader
+				testkit.Until(t, "only the new engine", func() bool {
+					return fmt.Sprint(engineFiles(t, dir)) == "[2 CURRENT LOCK history]"
+				})
 			}
 			// The log continues from the snapshot.
 			target := &machine{t: t, r: source.r, o: o, db: db, model: source.model, log: source.log, applied: 250}
