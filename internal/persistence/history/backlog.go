@@ -137,15 +137,16 @@ func (b *Backlog) readStride(
 	if err != nil || first == 0 {
 		return nil, upTo, err
 	}
-	if err := b.log.turns.take(ctx, first); err != nil {
+	release, err := b.log.turns.take(ctx, first)
+	if err != nil {
 		return nil, 0, err
 	}
 	b.filter.Plan.Decoded = 0
 	if tenant := fair.FromContext(ctx); b.Memory == nil || b.Memory.TryAdd(tenant, PageMemory) {
-		defer func() { b.log.turns.release(b.filter.Plan.Decoded) }()
+		defer func() { release(b.filter.Plan.Decoded) }()
 	} else {
 		// This read gives up its turn, so that a tenant's slow consumers cannot stop the others.
-		b.log.turns.release(0)
+		release(0)
 		if err := b.Memory.Add(ctx, tenant, PageMemory); err != nil {
 			return nil, 0, err
 		}

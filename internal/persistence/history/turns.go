@@ -5,12 +5,17 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/neogan74/konsul/internal/fair"
 )
 
 // turnsPerBlock is how many turns that find their blocks in the cache cost as much as decoding one.
 const turnsPerBlock = 8
+
+// maxTurn is when the next turn begins although a read has not ended, as on a slow disk. A turn
+// usually takes a few milliseconds.
+const maxTurn = 250 * time.Millisecond
 
 // turns lets one Backlog at a time read a page of a log. It chooses an order in which they find
 // each other's blocks in the cache; see "Resuming together" in fsm/watch/DESIGN.md.
@@ -36,8 +41,9 @@ func (t *turn) compare(u *turn) int {
 	return cmp.Or(cmp.Compare(t.index, u.index), cmp.Compare(t.arrival, u.arrival))
 }
 
-// take waits for the turn to read at an index. The only error is that of ctx.
-func (s *turns) take(ctx context.Context, index uint64) error {
+// take waits for the turn to read at an index. release ends it, and gets the number of blocks that
+// the read has decoded. The only error is that of ctx.
+func (s *turns) take(ctx context.Context, index uint64) (release func(decoded int), err error) {
 	s.mu.Lock()
 	s.arrived++
 	t := &turn{index: index, arrival: s.arrived, granted: make(chan struct{})}
@@ -50,7 +56,12 @@ func (s *turns) take(ctx context.Context, index uint64) error {
 	s.mu.Unlock()
 	select {
 	case <-t.granted:
-		return nil
+		overdue := time.AfterFunc(maxTurn, func() { s.release(0) })
+		return func(decoded int) {
+			if overdue.Stop() {
+				s.release(decoded)
+			}
+		}, nil
 	case <-ctx.Done():
 	}
 	s.mu.Lock()
@@ -60,7 +71,7 @@ func (s *turns) take(ctx context.Context, index uint64) error {
 	} else {
 		s.remove(t)
 	}
-	return ctx.Err()
+	return nil, ctx.Err()
 }
 
 // release ends the current turn, which has decoded a number of blocks.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -14,13 +15,15 @@ import (
 func TestTurnsAlternateBetweenTheLowestIndexAndTheTenants(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var s turns
-		require.NoError(t, s.take(t.Context(), 1))
+		releaseFirst, err := s.take(t.Context(), 1)
+		require.NoError(t, err)
 		var order []uint64
 		wait := func(ctx context.Context, tenant string, index uint64) {
 			go func() {
-				if s.take(fair.NewContext(ctx, fair.Tenant{Group: tenant}), index) == nil {
+				release, err := s.take(fair.NewContext(ctx, fair.Tenant{Group: tenant}), index)
+				if err == nil {
 					order = append(order, index)
-					s.release(1)
+					release(1)
 				}
 			}()
 			synctest.Wait()
@@ -33,9 +36,25 @@ func TestTurnsAlternateBetweenTheLowestIndexAndTheTenants(t *testing.T) {
 		wait(t.Context(), "one", 99)
 		leave()
 		synctest.Wait()
-		s.release(1)
+		releaseFirst(1)
 		synctest.Wait()
 		require.Equal(t, []uint64{70, 20, 99, 30, 60, 40, 50}, order)
+		require.Nil(t, s.current)
+	})
+}
+
+func TestASlowReadLosesItsTurn(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		var s turns
+		begin := time.Now()
+		releaseSlow, err := s.take(t.Context(), 1)
+		require.NoError(t, err)
+		releaseNext, err := s.take(t.Context(), 2)
+		require.NoError(t, err)
+		require.Equal(t, maxTurn, time.Since(begin))
+		releaseSlow(1)
+		require.EqualValues(t, 2, s.current.index, "the late release ends no other turn")
+		releaseNext(1)
 		require.Nil(t, s.current)
 	})
 }
