@@ -165,7 +165,7 @@ func (b *Backlog) readStride(
 func (b *Backlog) readPage(
 	ctx context.Context, changes changelog.Range, after, upTo uint64, limit int,
 ) (page []Change, complete uint64, err error) {
-	failpoint.Hit("backlog.scan")
+	failpoint.Hit("backlog.before-stride")
 	b.rest = changelog.Position{}
 	size := 0
 	whole := 0 // this many changes of the page belong to complete indexes
