@@ -142,3 +142,25 @@ func TestAValueThatDoesNotParseNeedsConsent(t *testing.T) {
 	}
 	require.Equal(t, 413, post(s, "/keys/review", "key=a.yml&value="+strings.Repeat("v", keys.MaxValueLen+1)).Status)
 }
+
+func TestAnEditThatBreaksADocumentNeedsConsent(t *testing.T) {
+	s, _, _ := serve(t, apitest.Config{})
+	for _, c := range []struct{ old, edited, problem string }{
+		{"server:\n  port: 80\n", "server:\n  port: 80\n host: a\n", "does not parse as YAML: line 3"},
+		{"a: 1\nb: 2", "a:1\nb:2", "it was a mapping or a list"},
+		{`{"a": 1}`, `{"a": 1,}`, "does not parse as JSON: line 1"},
+		{"Error: no disk", "Error: disk: full", ""},
+	} {
+		target := fmt.Sprint("/keys/save?key=config&cas=", s.Put("/kv/config", c.old).Want(200).Index())
+		form := url.Values{"format": {"text"}, "value": {c.edited}}.Encode()
+		if c.problem != "" {
+			r := post(s, target, form)
+			require.Equal(t, 400, r.Status, c.edited)
+			require.Contains(t, string(r.Body), c.problem)
+			require.Equal(t, c.old, s.Get("/kv/config").String("value"))
+			form += "&no_verify=on"
+		}
+		post(s, target, form).Want(200)
+		require.Equal(t, c.edited, s.Get("/kv/config").String("value"))
+	}
+}

@@ -23,13 +23,19 @@ func (d draft) Digest() string {
 	return hex.EncodeToString(sum.Sum(nil))
 }
 
-// checkSyntax checks a value in the language of its key, or else in that of the form.
+// checkSyntax checks a value as an edit of the stored one. The form can ask for JSON as well, unless
+// the key's ending names the language.
 func checkSyntax(c *call, key string, value []byte) (*syntax.Problem, error) {
-	language := syntax.Of(key)
-	if language == "" && c.get("format") == "json" {
-		language = syntax.JSON
+	if syntax.Of(key) == "" && c.get("format") == "json" {
+		if problem := syntax.JSON.Check(c.Context(), value); problem != nil {
+			return problem, nil
+		}
 	}
-	return c.ui.svc.KV.CheckSyntax(c.Context(), c.Caller(), language, value)
+	now, err := readEntry(c, key, 0)
+	if err != nil {
+		return nil, err
+	}
+	return c.ui.svc.KV.CheckSyntax(c.Context(), c.Caller(), syntax.Edit{Key: key, Old: now.KV.Value, New: value})
 }
 
 // reviewKey shows what saveKey would do with the same form.

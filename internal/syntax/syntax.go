@@ -1,5 +1,5 @@
 // Package syntax finds the mistakes in a JSON or YAML value that would keep a program from reading
-// it. It knows no schema. The console and `konsul kv apply` use it before they write a key.
+// it. It knows no schema. Editors, merges and `konsul kv apply` use it before they write a key.
 package syntax
 
 import (
@@ -20,6 +20,14 @@ const (
 	JSON Language = "JSON"
 	YAML Language = "YAML"
 )
+
+// Reasons that do not come from a parser.
+const (
+	tooLong    = "the check took too long"
+	noDocument = "it is a single value, but it was a mapping or a list"
+)
+
+var byteOrderMark = []byte("\ufeff")
 
 // Of returns the language that the extension of a key stands for, in upper or lower case.
 func Of(key string) Language {
@@ -57,12 +65,21 @@ func (p *Problem) String() string {
 // The value may be hostile. Check expands no alias, allows 10,000 levels, and gives up after 10
 // seconds or when ctx ends. YAML can take about 200 times its size in memory.
 func (l Language) Check(ctx context.Context, value []byte) *Problem {
-	text := bytes.TrimPrefix(value, []byte("\ufeff"))
+	return l.check(ctx, value, false)
+}
+
+func (l Language) check(ctx context.Context, value []byte, refuseScalar bool) *Problem {
+	text := bytes.TrimPrefix(value, byteOrderMark)
 	switch {
+	case l == "":
+	case json.Valid(text): // it is YAML too, but that parser refuses some, such as surrogate pairs
+		if refuseScalar && !isJSONDocument(text) {
+			return &Problem{l, 1, noDocument}
+		}
 	case l == JSON:
 		return checkJSON(text)
-	case l == YAML && !json.Valid(text): // the YAML parser refuses some JSON, such as surrogate pairs
-		return checkYAML(ctx, text)
+	case l == YAML:
+		return checkYAML(ctx, text, refuseScalar)
 	}
 	return nil
 }

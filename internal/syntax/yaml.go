@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"iter"
 	"regexp"
 	"slices"
 	"sort"
@@ -24,46 +25,74 @@ var (
 	errorPrefix   = regexp.MustCompile(`^yaml: (line \d+: )?`)
 )
 
-func checkYAML(ctx context.Context, text []byte) *Problem {
+func checkYAML(ctx context.Context, text []byte, refuseScalar bool) *Problem {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	if at := longTagPrefix.FindIndex(text); at != nil {
-		return &Problem{YAML, lineAt(text, at[0]), "the prefix of the directive %TAG is too long"}
+	text, problem := prepareYAML(text)
+	if problem != nil {
+		return problem
 	}
-	// The parser lacks this directive and this escape of YAML 1.2, so it gets similar ones.
-	text = bytes.ReplaceAll(text, []byte("%YAML 1.2"), []byte("%YAML 1.1"))
-	text = bytes.ReplaceAll(text, []byte(`\/`), []byte(`\_`))
-	repeated, err := parseYAML(ctx, text)
+	problem, err := parseYAML(ctx, text, refuseScalar)
 	if err == nil {
-		return repeated
+		return problem
 	}
 	line := failingLine(ctx, text, err)
 	if ctx.Err() != nil {
-		return &Problem{YAML, 0, "the check took too long"}
+		return &Problem{YAML, 0, tooLong}
 	}
 	return &Problem{YAML, line, errorPrefix.ReplaceAllString(err.Error(), "")}
 }
 
-// parseYAML reads documents up to the first repeated key or error of the parser.
-func parseYAML(ctx context.Context, text []byte) (repeated *Problem, err error) {
-	// For a block that begins in line 1, the parser's error depends on where the text ends. That
-	// would mislead failingLine, so an empty line comes first.
-	input := io.MultiReader(strings.NewReader("\n"), bytes.NewReader(text))
-	decoder := yaml.NewDecoder(contextReader{ctx, input})
-	for {
-		var doc yaml.Node // a Node keeps aliases as they are
-		err := decoder.Decode(&doc)
-		if errors.Is(err, io.EOF) {
-			return nil, nil
-		}
-		if err != nil {
-			return nil, err
-		}
-		if key := repeatedKey(&doc); key != nil {
-			return &Problem{YAML, key.Line - 1, fmt.Sprintf("the key %q is defined twice", key.Value)}, nil
+// prepareYAML returns the text for the parser, or the reason why it must not get it.
+func prepareYAML(text []byte) ([]byte, *Problem) {
+	if at := longTagPrefix.FindIndex(text); at != nil {
+		return nil, &Problem{YAML, lineAt(text, at[0]), "the prefix of the directive %TAG is too long"}
+	}
+	// The parser lacks this directive and this escape of YAML 1.2, so it gets similar ones.
+	text = bytes.ReplaceAll(text, []byte("%YAML 1.2"), []byte("%YAML 1.1"))
+	return bytes.ReplaceAll(text, []byte(`\/`), []byte(`\_`)), nil
+}
+
+// documents yields the root of each document, up to the first error. Lines count from 2.
+func documents(ctx context.Context, text []byte) iter.Seq2[*yaml.Node, error] {
+	return func(yield func(*yaml.Node, error) bool) {
+		// For a block that begins in line 1, the parser's error depends on where the text ends.
+		// That would mislead failingLine, so an empty line comes first.
+		input := io.MultiReader(strings.NewReader("\n"), bytes.NewReader(text))
+		decoder := yaml.NewDecoder(contextReader{ctx, input})
+		for {
+			var doc yaml.Node // a Node keeps aliases as they are
+			if err := decoder.Decode(&doc); err != nil {
+				if !errors.Is(err, io.EOF) {
+					yield(nil, err)
+				}
+				return
+			}
+			if len(doc.Content) > 0 && !yield(doc.Content[0], nil) {
+				return
+			}
 		}
 	}
 }
+
+// parseYAML reads documents up to the first problem or error of the parser.
+func parseYAML(ctx context.Context, text []byte, refuseScalar bool) (*Problem, error) {
+	for root, err := range documents(ctx, text) {
+		if err != nil {
+			return nil, err
+		}
+		if key := repeatedKey(root); key != nil {
+			return &Problem{YAML, key.Line - 1, fmt.Sprintf("the key %q is defined twice", key.Value)}, nil
+		}
+		if refuseScalar && isScalar(root) {
+			return &Problem{YAML, root.Line - 1, noDocument}, nil
+		}
+	}
+	return nil, nil
+}
+
+// isScalar reports whether a document is neither a mapping, nor a list, nor empty.
+func isScalar(root *yaml.Node) bool { return root.Kind == yaml.ScalarNode && root.Value != "" }
 
 // failingLine returns how many lines of a text are needed to cause its error. The parser itself
 // names no line, or the start of the enclosing block, which can be far above the mistake.
@@ -77,7 +106,7 @@ func failingLine(ctx context.Context, text []byte, failure error) int {
 	return 1 + sort.Search(len(ends)-1, func(i int) bool {
 		// The other lines stay as empty ones, or the early end could look like the mistake.
 		rest := bytes.Repeat([]byte("\n"), len(ends)-1-i)
-		_, err := parseYAML(ctx, slices.Concat(text[:ends[i]], rest))
+		_, err := parseYAML(ctx, slices.Concat(text[:ends[i]], rest), false)
 		return err != nil && err.Error() == failure.Error()
 	})
 }

@@ -131,7 +131,7 @@ func (m *merger) mergeKey(key []byte, v Versions) error {
 	if Satisfies(v.Now, merged) {
 		return m.addDone(key, v)
 	}
-	problem, err := m.checkSyntax(key, merged.Value)
+	problem, err := m.checkSyntax(syntax.Edit{Key: string(key), Old: v.Now.Value, New: merged.Value})
 	if err != nil {
 		return err
 	}
@@ -151,14 +151,14 @@ func (m *merger) mergeKey(key []byte, v Versions) error {
 
 // checkSyntax returns the problem of a merged value. A check that does not finish is an error,
 // because the next attempt could otherwise store a key that the preview has refused.
-func (m *merger) checkSyntax(key, value []byte) (*syntax.Problem, error) {
+func (m *merger) checkSyntax(e syntax.Edit) (*syntax.Problem, error) {
 	if m.NoVerify {
 		return nil, nil
 	}
-	problem, err := m.keys.CheckSyntax(m.plan.ctx, m.plan.caller, syntax.Of(string(key)), value)
+	problem, err := m.keys.CheckSyntax(m.plan.ctx, m.plan.caller, e)
 	if problem != nil && problem.Line == 0 {
 		return nil, apierror.BadRequest("the merged value of %.200q %s; try again, or skip the syntax check",
-			key, problem)
+			e.Key, problem)
 	}
 	return problem, err
 }

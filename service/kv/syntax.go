@@ -21,20 +21,18 @@ const (
 	yamlWait = 15 * time.Second
 )
 
-// CheckSyntax is Language.Check within the node's memory. It may release the caller's worker slot.
+// CheckSyntax is Edit.Check within the node's memory. It may release the caller's worker slot.
 // It is expensive, so check first that the caller may write the value.
-func (k *KV) CheckSyntax(
-	ctx context.Context, c *request.Caller, language syntax.Language, value []byte,
-) (*syntax.Problem, error) {
-	if language == syntax.YAML {
+func (k *KV) CheckSyntax(ctx context.Context, c *request.Caller, e syntax.Edit) (*syntax.Problem, error) {
+	if e.ParsesYAML() {
 		c.Ticket().ReleaseWorker()
 		wait, cancel := context.WithTimeout(ctx, yamlWait)
 		defer cancel()
 		memory := &fair.Claim{Quota: k.yaml}
-		if err := memory.Add(wait, c.Tenant(), int64(max(len(value), minYAML))); err != nil {
+		if err := memory.Add(wait, c.Tenant(), int64(max(len(e.Old), len(e.New), minYAML))); err != nil {
 			return nil, apierror.Overloaded("the node is checking too much YAML at the same time: try again")
 		}
 		defer memory.Release()
 	}
-	return language.Check(ctx, value), nil
+	return e.Check(ctx), nil
 }

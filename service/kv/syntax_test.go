@@ -29,7 +29,8 @@ func TestOneTokenDoesNotBlockTheYAMLOfOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		k := New(nil, nil)
 		check := func(name string) error {
-			_, err := k.CheckSyntax(t.Context(), callerNamed(name), syntax.YAML, []byte("a: b"))
+			edit := syntax.Edit{Key: "data", Old: []byte("a: b"), New: []byte("a: c")}
+			_, err := k.CheckSyntax(t.Context(), callerNamed(name), edit)
 			return err
 		}
 		slowCheck := &fair.Claim{Quota: k.yaml}

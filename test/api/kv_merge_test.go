@@ -57,6 +57,10 @@ func TestMergeSaysWhyItRefusesAKey(t *testing.T) {
 			"moved.yaml", "secret: 1\nb: 2\n", "b: 2\n", "b: 2\nsecret: 3\n",
 			"line 3 of the merged value does not parse as YAML",
 		},
+		{
+			"spring/data", "secret: 1\nb: 2\n", "b: 2\n", "b: 2\nsecret: 3\n",
+			"line 3 of the merged value does not parse as YAML",
+		},
 	} {
 		merge := editTwice(s, c.key, c.before, c.after, c.now)
 		newest := l.Published()
