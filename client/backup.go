@@ -64,6 +64,8 @@ type RestoreOptions struct {
 	// WithACL replaces the cluster's tokens and policies by those of the backup. Without it they
 	// stay.
 	WithACL bool
+	// DryRun makes the node verify and describe the backup. It changes nothing.
+	DryRun bool
 }
 
 // Save makes a node save a backup in its backup directory, as path or with a default name.
@@ -94,7 +96,7 @@ func (b Backups) List(ctx context.Context) (BackupList, error) {
 // During another restore the error is ErrOverloaded. Restore does not wait for that one, because it
 // would then erase the writes that were acknowledged in between.
 func (b Backups) Restore(ctx context.Context, paths []string, o RestoreOptions) (RestoreResult, error) {
-	body := wire.RestoreRequest{Path: paths, WithACL: o.WithACL}
+	body := wire.RestoreRequest{Path: paths, WithACL: o.WithACL, DryRun: o.DryRun}
 	var result RestoreResult
 	req := &request{Method: http.MethodPost, Path: "/restore", Document: body, NoTimeout: true, NoBackoff: true}
 	err := b.client.call(ctx, req, &result)
@@ -158,6 +160,9 @@ func (b Backups) upload(ctx context.Context, r io.Reader, contentType string, o 
 	}
 	if o.WithACL {
 		req.set("with_acl", "true")
+	}
+	if o.DryRun {
+		req.set("dry_run", "true")
 	}
 	resp, err := b.client.upload(ctx, req, r)
 	if err != nil {

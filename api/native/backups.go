@@ -139,17 +139,22 @@ func (h backupHandlers) progress(r *api.Request) error {
 
 func (h backupHandlers) upload(r *api.Request) error {
 	withACL, err := r.Query.Flag("with_acl")
-	if err := cmp.Or(err, r.Query.Done(), r.CheckEncoding()); err != nil {
+	dryRun, dryRunErr := r.Query.Flag("dry_run")
+	if err := cmp.Or(err, dryRunErr, r.Query.Done(), r.CheckEncoding()); err != nil {
 		return err
 	}
-	res, err := h.backups.RestoreUpload(r.Context(), r.Caller(), r.LongFiles, withACL)
+	o := backups.RestoreOptions{WithACL: withACL, DryRun: dryRun}
+	res, err := h.backups.RestoreUpload(r.Context(), r.Caller(), r.LongFiles, o)
 	return respond(r, restored(nil, res), err)
 }
 
 // restored returns the response to a restore. path is a string, a list, or nil for an upload.
 func restored(path any, res wire.RestoreResult) any {
 	message := "Restore completed successfully"
-	if n := res.ACL; !n.Restored && n.Tokens+n.Policies > 0 {
+	switch n := res.ACL; {
+	case res.DryRun:
+		message = "The backup is complete; this dry run has changed nothing"
+	case !n.Restored && n.Tokens+n.Policies > 0:
 		message += fmt.Sprintf(", without the backup's tokens (%d) and policies (%d): "+
 			"with_acl (--with-acl) restores them", n.Tokens, n.Policies)
 	}

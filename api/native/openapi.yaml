@@ -1102,6 +1102,10 @@ paths:
           in: query
           description: "Also replace tokens, policies and login rules. This needs `acl: write`."
           schema: {type: boolean}
+        - name: dry_run
+          in: query
+          description: Verify and describe the backup, and change nothing.
+          schema: {type: boolean}
       requestBody:
         required: true
         content: {application/octet-stream: {schema: {$ref: "#/components/schemas/Bytes"}}}
@@ -2877,6 +2881,7 @@ components:
       properties:
         path: {$ref: "#/components/schemas/BackupPaths"}
         with_acl: {type: boolean, description: "Also replace tokens, policies and login rules. This needs `acl: write`."}
+        dry_run: {type: boolean, description: "Verify and describe the backup, and change nothing."}
     RestoreProgress:
       type: object
       required: [phase]
@@ -2892,6 +2897,7 @@ components:
         path: {$ref: "#/components/schemas/BackupPaths"}
         duration_ms: {type: integer, format: int64}
         index: {$ref: "#/components/schemas/Index"}
+        dry_run: {type: boolean, description: "Nothing was restored, and `index` is 0."}
         backup: {$ref: "#/components/schemas/BackupHeader"}
         acl: {$ref: "#/components/schemas/RestoredAcl"}
     RestoredAcl:

@@ -37,6 +37,14 @@ func backupsPage(c *call) error {
 			return err
 		}
 	}
+	admin := c.ui.svc.Admin
+	if c.Caller().Allows(admin.Monitoring()) {
+		h, err := admin.OwnHealth(c.Context(), c.Caller())
+		if err != nil {
+			return err
+		}
+		d["Replaced"] = h.Persistence
+	}
 	d["Backups"] = c.paginateSlice(list.Backups, d)
 	return c.page("backups", "Backups", d)
 }

@@ -2,6 +2,7 @@ package ui
 
 import (
 	"context"
+	"io"
 	"net/http"
 	"net/url"
 	"sync/atomic"
@@ -12,8 +13,10 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
+	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/backup"
+	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/service"
@@ -81,6 +84,33 @@ func TestARestoreDoesNotListTheDestination(t *testing.T) {
 	require.Zero(t, store.lists.Load())
 	require.Contains(t, string(s.Get("/ui/backups").Want(200).Body), "s3://bucket")
 	require.NotZero(t, store.lists.Load())
+}
+
+func TestTheConfirmationOfARestoreDescribesTheBackup(t *testing.T) {
+	dir, err := backup.New(t.TempDir())
+	require.NoError(t, err)
+	l := apitest.NewLocal(t)
+	s := apitest.Start(t, apitest.Config{
+		Service:   service.Config{Backups: backups.Config{Dir: dir}},
+		Frontends: []apitest.Frontend{func(s *service.Service) api.Frontend { return New(s).Frontend() }},
+	}, l, &apitest.Cluster{StatusFunc: func() wire.Status { return wire.Status{ClusterID: l.ClusterID()} }})
+	s.Put("/kv/a", "v").Want(200)
+	s.Post("/backup", "").Want(200)
+	s.Put("/kv/b", "v").Want(200)
+	_, err = dir.Save(func(to io.Writer) (snapshot.Header, snapshot.Footer, error) {
+		made := time.Now().Add(-73 * time.Hour).UnixNano() //nolint:forbidigo // a date
+		h := snapshot.Header{ClusterID: "staging", Index: 1, Keys: 437, CreatedAt: made}
+		w, err := snapshot.NewWriter(to, h)
+		require.NoError(t, err)
+		footer, err := w.Close()
+		return h, footer, err
+	}, backup.Name{Path: "other.snap"})
+	require.NoError(t, err)
+
+	page := string(s.Get("/ui/backups").Want(200).Body)
+	require.Contains(t, page, "</code> (keys: 2, service instances: 0)")
+	require.Regexp(t, `\(keys: 1, service instances: 0\) was taken .* from this cluster`, page)
+	require.Contains(t, page, "(keys: 437, service instances: 0) was taken 3 days ago from <strong>another cluster")
 }
 
 func TestTheProgressOfARestore(t *testing.T) {

@@ -107,6 +107,8 @@ type RestoreRequest struct {
 	Path Paths `json:"path"`
 	// WithACL replaces the cluster's tokens and policies by those of the backup.
 	WithACL bool `json:"with_acl,omitzero"`
+	// DryRun verifies and describes the backup, and changes nothing.
+	DryRun bool `json:"dry_run,omitzero"`
 }
 
 // Paths is a list of paths. JSON may have a single path as a string.
@@ -128,7 +130,9 @@ func (p *Paths) UnmarshalJSON(b []byte) error {
 // RestoreResult is the result of a restore.
 type RestoreResult struct {
 	DurationMS int64 `json:"duration_ms"`
-	// Index is the index of the restored state.
+	// DryRun is set if nothing was restored, as requested.
+	DryRun bool `json:"dry_run,omitzero"`
+	// Index is the index of the restored state; 0 for a dry run.
 	Index  uint64      `json:"index"`
 	Backup BackupInfo  `json:"backup"`
 	ACL    RestoredACL `json:"acl"`

@@ -104,6 +104,7 @@ func TestARestoreAsksOnATerminal(t *testing.T) {
 	code, out, errs := command(t, nil, "backup", "save", dir+"/a.snap", "--http-addr", n.url)
 	require.Zero(t, code, out+errs)
 	n.put("a", "newer")
+	n.put("b", "new")
 	for _, c := range []struct {
 		response string
 		code     int
@@ -111,10 +112,32 @@ func TestARestoreAsksOnATerminal(t *testing.T) {
 	}{{"no", 1, "newer"}, {"yes", 0, "saved"}} {
 		code, out := responding(t, c.response, "backup", "restore", dir+"/a.snap", "--http-addr", n.url)
 		require.Equal(t, c.code, code, out)
-		require.Contains(t, out, "replaces all data of cluster "+n.status().ClusterID+" (nodes: 1, keys: 1,")
+		require.Regexp(t, "cluster +"+n.status().ClusterID+" +"+n.status().ClusterID+` \(this cluster\)\n`, out)
+		require.Regexp(t, `\(\w+ ago\)\nkeys +2 +1\n`, out)
 		require.Regexp(t, "(?s)Writes pause.*The history ends.*kv rollback.*kv apply", out)
 		_, value, _ := command(t, nil, "kv", "get", "a", "--http-addr", n.url)
 		require.Contains(t, value, c.value)
+	}
+}
+
+// The node reads such a file twice: for the prompt, and for the restore.
+func TestARestoreAsksAboutAFileThatOnlyTheNodeCanRead(t *testing.T) {
+	t.Parallel()
+	n, _ := encryptedNode(t)
+	file := filepath.Join(t.TempDir(), "a.snap")
+	n.konsul(0, "backup", "save", file)
+	n.konsul(0, "backup", "save", "--on-node", "a.snap")
+	for _, source := range [][]string{{file}, {"--on-node", "a.snap"}} {
+		n.put("color", "green")
+		n.put("size", "1")
+		args := append([]string{"backup", "restore", "--http-addr", n.url}, source...)
+		code, out := responding(t, "no", args...)
+		require.Equal(t, 1, code, out)
+		require.Regexp(t, `keys +2 +1\n`, out)
+		require.Equal(t, "green", n.get("color"))
+		code, out = responding(t, "yes", args...)
+		require.Zero(t, code, out)
+		require.Equal(t, "blue", n.get("color"))
 	}
 }
 

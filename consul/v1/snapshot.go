@@ -27,6 +27,6 @@ func (c serverCall) snapshotPut() error {
 	if err := c.CheckEncoding(); err != nil {
 		return err
 	}
-	_, err := c.svc.Backups.RestoreUpload(c.Context(), c.Caller(), c.LongFiles, false)
+	_, err := c.svc.Backups.RestoreUpload(c.Context(), c.Caller(), c.LongFiles, backups.RestoreOptions{})
 	return c.done(err)
 }

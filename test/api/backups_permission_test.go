@@ -25,7 +25,7 @@ func TestOperationsOnBackupsCheckTheirOwnPermission(t *testing.T) {
 				"ClusterID":       apitest.ErrorOf(s.Backups.ClusterID(ctx, c)),
 				"Restore":         apitest.ErrorOf(s.Backups.Restore(ctx, c, wire.RestoreRequest{})),
 				"RestoreProgress": apitest.ErrorOf(s.Backups.RestoreProgress(c)),
-				"RestoreUpload":   apitest.ErrorOf(s.Backups.RestoreUpload(ctx, c, body, false)),
+				"RestoreUpload":   apitest.ErrorOf(s.Backups.RestoreUpload(ctx, c, body, backups.RestoreOptions{})),
 			}
 		})
 }

@@ -327,6 +327,8 @@ func callBackups(c *checkedClient, dir string) {
 	c.do(200, "POST /restore", `{"path":["full","increment"],"with_acl":true}`)
 	events("error")
 	c.do(200, "POST /restore", `{"path":"full"}`)
+	c.do(200, "POST /restore", `{"path":"full","dry_run":true}`)
+	c.do(200, "PUT /snapshot?dry_run=true", full, asBytes...)
 	c.do(200, "GET /restore", "")
 	c.do(404, "POST /restore", `{"path":"none"}`)
 	c.do(200, "PUT /snapshot?with_acl=true", full, asBytes...)

@@ -40,8 +40,9 @@ func backupRestore(f *kvFlags, keys *keyFile, offline LocalNode) *cobra.Command 
 			"also name files: a full backup, and then its increments in order. See\n" +
 			"docs/guides/restore.md.\n\n" +
 			restoreEffects + gentlerWays + "\n" +
-			"The command asks for confirmation, so scripts need --yes. It verifies all\n" +
-			"files before it changes anything, and keeps temporary copies in TMPDIR. The\n" +
+			"The command verifies all files, shows the backup's age, origin and number of\n" +
+			"keys beside the cluster, and asks for confirmation. So scripts need --yes.\n" +
+			"--dry-run stops before the question. Temporary copies are in TMPDIR. The\n" +
 			"cluster keeps its id, members, tokens and policies. --with-acl needs `acl:\n" +
 			"write`, and can invalidate your own token. Encrypted FILEs need no --key-file\n" +
 			"if the cluster has their key.\n\n" +
@@ -53,6 +54,7 @@ func backupRestore(f *kvFlags, keys *keyFile, offline LocalNode) *cobra.Command 
 			"credentials. --timeout limits each wait for the node to accept data, not the\n" +
 			"whole restore.",
 		Example: "  konsul backup restore s3://backups/konsul --until 2026-03-01T14:30:00Z\n" +
+			"  konsul backup restore monday.snap --dry-run\n" +
 			"  konsul backup restore monday.snap\n" +
 			"  konsul backup restore --yes monday.snap tuesday.snap wednesday.snap\n" +
 			"  ssh vault 'cat monday.snap' | konsul backup restore --yes -\n" +
@@ -64,6 +66,9 @@ func backupRestore(f *kvFlags, keys *keyFile, offline LocalNode) *cobra.Command 
 				return usage(cmd, "--on-node and --data-dir exclude each other")
 			case cmd.Flags().Changed("node-id") && dataDir == "":
 				return usage(cmd, "--node-id requires --data-dir")
+			case o.DryRun && dataDir != "":
+				return usage(cmd, "--dry-run is for a running cluster: "+
+					"to check a backup without one, use `konsul backup verify`")
 			case o.WithACL && dataDir != "":
 				return usage(cmd, "--with-acl is for a running cluster: --data-dir always restores tokens and policies")
 			}
@@ -79,41 +84,26 @@ func backupRestore(f *kvFlags, keys *keyFile, offline LocalNode) *cobra.Command 
 			if err := in.plan(cmd, keys, onNode); err != nil {
 				return err
 			}
-			switch {
-			case dataDir != "":
+			if dataDir != "" {
 				fmt.Fprintln(cmd.ErrOrStderr(),
 					"A backup has no history, so the new cluster cannot undo earlier changes.")
-			case yes:
-				fmt.Fprint(cmd.ErrOrStderr(), restoreEffects)
-			default:
-				if err := f.confirm(cmd, in); err != nil {
+				defer interruptible(cmd)()
+				return restoreOffline(cmd, f, keys, offline, dataDir, nodeID, in)
+			}
+			if !yes && !o.DryRun {
+				if _, err := keyboard(cmd); err != nil {
 					return err
 				}
 			}
-			defer interruptible(cmd)()
-			switch {
-			case onNode:
-				return f.onNode(cmd, "backup restore", func(c *client.Client) error {
-					result, err := restoreOnNode(cmd, c, args, o)
-					if err != nil {
-						return explainRestore(err)
-					}
-					return f.restored(cmd, result)
-				})
-			case dataDir != "":
-				return restoreOffline(cmd, f, keys, offline, dataDir, nodeID, in)
-			}
 			return f.stream(cmd, "backup restore", func(c *client.Client) error {
-				result, err := send(cmd, c, keys, in, o)
-				if err != nil {
-					return explainRestore(err)
-				}
-				return f.restored(cmd, result)
+				r := &clusterRestore{f: f, cmd: cmd, c: c, in: in, onNode: onNode}
+				return r.run(keys, o, yes)
 			})
 		},
 	}
 	in.register(cmd)
 	cmd.Flags().BoolVar(&yes, "yes", false, "replace the cluster's data without asking")
+	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "verify the backup, show it beside the cluster, and change nothing")
 	cmd.Flags().BoolVar(&o.WithACL, "with-acl", false, "also replace tokens and policies by those in the backup")
 	cmd.Flags().BoolVar(&onNode, "on-node", false, "FILEs are names in the node's backup directory")
 	if offline != nil {
@@ -122,6 +112,71 @@ func backupRestore(f *kvFlags, keys *keyFile, offline LocalNode) *cobra.Command 
 			"with --data-dir: the node's id; default the configured one, or a random one [KONSUL_RAFT_NODE_ID]")
 	}
 	return cmd
+}
+
+// clusterRestore is a restore into a running cluster.
+type clusterRestore struct {
+	f      *kvFlags
+	cmd    *cobra.Command
+	c      *client.Client
+	in     *restoreInput
+	onNode bool
+
+	// The files stay open from the preview to the restore, so that the user confirms what is sent.
+	files []backup.LocalFile
+	chain *backup.Chain // nil if only the node can read the files
+}
+
+func (r *clusterRestore) run(keys *keyFile, o client.RestoreOptions, yes bool) error {
+	defer func() { closeAll(r.files) }()
+	if yes && !o.DryRun {
+		fmt.Fprint(r.cmd.ErrOrStderr(), restoreEffects)
+	}
+	if err := r.open(keys); err != nil {
+		return err
+	}
+	switch {
+	case o.DryRun:
+		return r.dryRun(o)
+	case !yes:
+		if err := r.confirm(o); err != nil {
+			return err
+		}
+	}
+	result, err := r.request(o)
+	if err != nil {
+		return explainRestore(err)
+	}
+	return r.f.restored(r.cmd, result)
+}
+
+// open opens the files on this machine, and verifies them if it has their key.
+func (r *clusterRestore) open(k *keyFile) error {
+	if r.onNode {
+		return nil
+	}
+	defer interruptible(r.cmd)()
+	keys, err := k.read()
+	if err != nil {
+		return err
+	}
+	r.chain, r.files, err = openChain(r.cmd, keys, r.in)
+	if errors.Is(err, encryption.ErrNoKey) && r.in.store == nil {
+		return nil
+	}
+	return err
+}
+
+// request passes the backup to a node.
+func (r *clusterRestore) request(o client.RestoreOptions) (client.RestoreResult, error) {
+	defer interruptible(r.cmd)()
+	switch {
+	case r.onNode:
+		return r.restoreOnNode(o)
+	case r.chain == nil:
+		return sendEncrypted(r.cmd, r.c, r.in, r.files, o)
+	}
+	return send(r.cmd, r.c, r.in, r.chain, o)
 }
 
 // explainRestore replaces the usual advice for an unknown outcome, which is to check the data. A
@@ -153,32 +208,6 @@ func (f *kvFlags) restored(cmd *cobra.Command, r client.RestoreResult) error {
 			acl.Tokens, acl.Policies)
 	}
 	return nil
-}
-
-// confirm shows what a restore replaces and asks whether to continue.
-func (f *kvFlags) confirm(cmd *cobra.Command, in *restoreInput) error {
-	if _, err := keyboard(cmd); err != nil {
-		return err
-	}
-	err := f.run(cmd, "backup restore", func(c *client.Client) error {
-		s, err := c.Cluster().Status(cmd.Context())
-		if err != nil {
-			return err
-		}
-		h, err := c.Admin().Health(cmd.Context())
-		if err != nil {
-			return err
-		}
-		_, err = fmt.Fprintf(cmd.ErrOrStderr(),
-			"This replaces all data of cluster %s (nodes: %d, keys: %d, services: %d) by that of %s.\n",
-			s.ClusterID, len(s.Peers), h.Persistence.NumKeys, h.Persistence.NumServices, in)
-		return err
-	})
-	if err != nil {
-		return err
-	}
-	fmt.Fprint(cmd.ErrOrStderr(), restoreEffects, gentlerWays)
-	return Confirm(cmd, cmd.ErrOrStderr())
 }
 
 // backupHead is enough bytes to recognize a backup, or to explain what a file is instead.
@@ -246,20 +275,8 @@ func closeAll(files []backup.LocalFile) {
 
 // send uploads a chain as one complete backup.
 func send(
-	cmd *cobra.Command, c *client.Client, k *keyFile, in *restoreInput, o client.RestoreOptions,
+	cmd *cobra.Command, c *client.Client, in *restoreInput, chain *backup.Chain, o client.RestoreOptions,
 ) (client.RestoreResult, error) {
-	keys, err := k.read()
-	if err != nil {
-		return client.RestoreResult{}, err
-	}
-	chain, files, err := openChain(cmd, keys, in)
-	defer closeAll(files)
-	if errors.Is(err, encryption.ErrNoKey) && in.store == nil {
-		return sendEncrypted(cmd, c, in, files, o)
-	}
-	if err != nil {
-		return client.RestoreResult{}, err
-	}
 	meter := in.gauge(cmd, "sending", chain.Bytes)
 	defer meter.done()
 	src, err := chain.Source(cmd.Context(), meter.at)
@@ -337,16 +354,19 @@ func (s endSignal) Read([]byte) (int, error) {
 	return 0, io.EOF
 }
 
-// restoreOnNode restores files of the node's backup directory.
-func restoreOnNode(
-	cmd *cobra.Command, c *client.Client, paths []string, o client.RestoreOptions,
-) (client.RestoreResult, error) {
+// restoreOnNode restores files of the node's backup directory. The node only responds when it is
+// done, so there is no default timeout.
+func (r *clusterRestore) restoreOnNode(o client.RestoreOptions) (client.RestoreResult, error) {
 	var progress sync.WaitGroup
 	defer progress.Wait()
-	ctx, cancel := context.WithCancel(cmd.Context())
+	ctx, cancel := context.WithCancel(r.cmd.Context())
 	defer cancel()
-	progress.Go(func() { followRestore(ctx, cmd.ErrOrStderr(), c, 0) })
-	return c.Backups().Restore(ctx, paths, o)
+	if r.cmd.Flags().Changed("timeout") {
+		ctx, cancel = context.WithTimeout(ctx, r.f.timeout)
+		defer cancel()
+	}
+	progress.Go(func() { followRestore(ctx, r.cmd.ErrOrStderr(), r.c, 0) })
+	return r.c.Backups().Restore(ctx, r.in.paths, o)
 }
 
 func restoreOffline(
