@@ -39,7 +39,7 @@ func TestPullWritesThroughNoLink(t *testing.T) {
 		require.Contains(t, out, `"app/`+name+`" cannot be a file`)
 		want[name] = value
 	}
-	p.kv("pull", 0, "--prune")
+	p.kv("pull", 0, "--prune", "--yes")
 	require.Equal(t, want, p.files())
 	require.Equal(t, files{"key": "old"}, outside.files())
 }

@@ -178,8 +178,9 @@ func TestPullNamesTheKeysThatCannotBeFilesAndWritesTheOthers(t *testing.T) {
 	require.NoError(t, err)
 	require.Len(t, beside, 1)
 
-	require.Contains(t, p.kv("apply", 2, "--prune"), "--prune would delete these keys")
-	require.Contains(t, p.kv("apply", 0), "0 keys created, 0 updated, 0 deleted, 2 unchanged")
+	require.Contains(t, p.kv("apply", 2, "--prune", "--overwrite"), "--prune would delete these keys")
+	require.Contains(t, p.kv("apply", 0, "--overwrite"), "0 keys created, 0 updated, 0 deleted, 2 unchanged")
+	require.Contains(t, p.kv("apply", 0, "--prune"), "0 keys created, 0 updated, 0 deleted, 19 unchanged")
 	for _, name := range bad {
 		p.delete(name)
 	}
@@ -272,6 +273,8 @@ func TestALostPermissionDoesNotLookLikeDeletedKeys(t *testing.T) {
 
 	require.NoError(t, os.RemoveAll(filepath.Join(p.dir, "secret")))
 	p.kv("pull", 0, "--prune")
+	require.Contains(t, p.kv("apply", 1, "--dry-run"), "the token may not read every key")
 	p.tokenFile = tempFile(t, p.node.Token())
-	require.Contains(t, p.kv("apply", 2, "--prune"), "--prune would delete these keys")
+	require.Contains(t, p.kv("apply", 2, "--prune", "--overwrite"), "--prune would delete these keys")
+	require.Contains(t, p.kv("apply", 0, "--prune"), "0 deleted, 2 unchanged")
 }

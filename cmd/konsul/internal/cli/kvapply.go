@@ -25,6 +25,7 @@ type applyCommand struct {
 	noVerify                                 bool
 	// omitted is as in kvsource.Keys.
 	omitted []string
+	pulledSource
 
 	fromBackup bool
 	backup     restoreInput
@@ -66,7 +67,8 @@ func kvApply(f *kvFlags, node LocalNode) *cobra.Command {
 			"Written keys keep their flags. Keys lose their TTL, unless `kv pull` has\n" +
 			"recorded it in the directory. If a key is locked or another client changes it\n" +
 			"meanwhile, the command writes nothing and exits with 1. With --partial, or if\n" +
-			"the differences need several transactions, it writes the other keys.\n\n" + applyBackupHelp,
+			"the differences need several transactions, it writes the other keys.\n\n" +
+			applyPulledHelp + applyBackupHelp,
 		Example: "  konsul kv apply --prefix app/ config/ --prune\n" +
 			"  konsul kv apply --prefix app/ app.yaml --dry-run --keys-only\n" +
 			"  konsul kv apply --prefix app/ --backup monday.snap tuesday.snap\n" +
@@ -86,7 +88,7 @@ func kvApply(f *kvFlags, node LocalNode) *cobra.Command {
 			if err := a.readSource(cmd, args); err != nil {
 				return err
 			}
-			return f.stream(cmd, "kv apply", func(c *client.Client) error { return a.execute(cmd, c) })
+			return f.stream(cmd, "kv apply", func(c *client.Client) error { return a.executeSource(cmd, c) })
 		},
 	}
 	cmd.Flags().StringVar(&o.Prefix, "prefix", "", "the prefix of the keys; a missing slash at its end is added")
@@ -103,6 +105,7 @@ func kvApply(f *kvFlags, node LocalNode) *cobra.Command {
 		"give each element of a list its own key, as Traefik expects")
 	cmd.Flags().BoolVar(&a.noVerify, "no-verify", false, "accept .json, .yaml and .yml keys that do not parse")
 	cmd.Flags().BoolVar(&a.yes, "yes", false, "skip the confirmation prompt")
+	a.registerPulled(cmd)
 	a.registerBackup(cmd)
 	return cmd
 }
@@ -123,6 +126,7 @@ func (a *applyCommand) readSource(cmd *cobra.Command, paths []string) error {
 	a.options.Flags = keys.Flags
 	a.options.TTLs = keys.TTLs
 	a.omitted = keys.Omitted
+	a.pulled = keys.Pulled
 	return nil
 }
 
@@ -134,11 +138,6 @@ func (a *applyCommand) readKeys(cmd *cobra.Command, paths []string) (kvsource.Ke
 		Prefix:        a.options.Prefix,
 		NumberedLists: a.numberedLists,
 	})
-	if keys.Incomplete && a.options.Prune {
-		return keys, fmt.Errorf("the last `konsul kv pull` to %s could not write or read every key, "+
-			"and --prune would delete these keys; omit --prune, or pull again without errors "+
-			"and with a token that may read the whole prefix", paths[0])
-	}
 	if err == nil && !a.noVerify {
 		err = checkSyntax(cmd.Context(), keys.Items)
 	}

@@ -21,7 +21,7 @@ type pullCommand struct {
 	*kvFlags
 	options     kvdir.Options
 	mode        string
-	watch, yes  bool
+	watch       bool
 	exec        string
 	execTimeout time.Duration
 
@@ -42,11 +42,14 @@ const pullHelp = "Write each key below PREFIX to a file in DIR. This is the inve
 	"command check and install it.\n\n" +
 	"--prune deletes the files that have no key, except for names that start with a\n" +
 	"dot. It keeps a file if the token may not read its key, or if the file is from\n" +
-	"another cluster or prefix. On a terminal, the first pull into a directory that\n" +
-	"has files asks for confirmation.\n\n" +
+	"another cluster or prefix.\n\n" +
+	"Without --yes, the command keeps the files that you have edited or added, names\n" +
+	"them, and exits with 1. On a terminal, the first pull with --prune asks instead.\n" +
+	"--watch overwrites edits. It deletes added files only once a pull with --prune\n" +
+	"has left no other file in DIR.\n\n" +
 	"A key cannot be a file if, for example, a part of it is empty or starts with a\n" +
 	"dot. The command names such keys and writes the others. Without --watch it then\n" +
-	"exits with 1."
+	"exits with 1. An empty key that ends with a slash is a folder, and needs no file."
 
 func kvPull(f *kvFlags) *cobra.Command {
 	p := &pullCommand{kvFlags: f}
@@ -71,7 +74,7 @@ func kvPull(f *kvFlags) *cobra.Command {
 	flags := cmd.Flags()
 	flags.StringVar(&p.options.Prefix, "prefix", "", "the prefix of the keys; a missing slash at its end is added")
 	flags.BoolVar(&p.options.Prune, "prune", false, "delete the files that have no key")
-	flags.BoolVar(&p.yes, "yes", false, "skip the confirmation prompt")
+	flags.BoolVar(&p.options.Overwrite, "yes", false, "also overwrite and delete files that no pull has written")
 	flags.BoolVar(&p.watch, "watch", false, "keep DIR current")
 	flags.StringVar(&p.exec, "exec", "", "a shell command to run after each change of the files")
 	flags.DurationVar(&p.execTimeout, "exec-timeout", time.Minute, "stop the command of --exec after this time")
@@ -103,9 +106,9 @@ func (p *pullCommand) complete(cmd *cobra.Command, path string) error {
 }
 
 // confirmPrune asks before --prune takes over a directory with other files, such as the working
-// directory. Like `kv apply`, it asks only on a terminal.
+// directory. Without a terminal, the pull keeps these files.
 func (p *pullCommand) confirmPrune(cmd *cobra.Command, path string) error {
-	if !p.options.Prune || p.yes || !interactive(cmd) {
+	if !p.options.Prune || p.options.Overwrite || !interactive(cmd) {
 		return nil
 	}
 	names := kvdir.ForeignEntries(path)
@@ -114,6 +117,7 @@ func (p *pullCommand) confirmPrune(cmd *cobra.Command, path string) error {
 	}
 	fmt.Fprintf(cmd.ErrOrStderr(), "%s already has %s.\n--prune deletes every file in it that has no key below %q.\n",
 		path, names, p.options.Prefix)
+	p.options.Overwrite = true
 	return Confirm(cmd, cmd.ErrOrStderr())
 }
 
@@ -126,7 +130,7 @@ func (p *pullCommand) execute(cmd *cobra.Command, c *client.Client, path string)
 	if p.watch {
 		return p.follow(cmd, c)
 	}
-	state, err := p.firstState(cmd.Context(), c)
+	state, err := p.firstState(cmd.Context(), c, p.options.Prefix)
 	if err != nil {
 		return err
 	}
@@ -140,16 +144,16 @@ func (p *pullCommand) execute(cmd *cobra.Command, c *client.Client, path string)
 
 // firstState reads the keys. A large prefix may take longer than --timeout, so that limits only the
 // time in which a broken transfer starts over.
-func (p *pullCommand) firstState(ctx context.Context, c *client.Client) (client.PrefixState, error) {
+func (f *kvFlags) firstState(ctx context.Context, c *client.Client, prefix string) (client.PrefixState, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	deadline := time.Now().Add(p.timeout)
+	deadline := time.Now().Add(f.timeout)
 	giveUp := client.OnDisconnect(func(err error) {
 		if time.Now().After(deadline) {
 			cancel(fmt.Errorf("the transfer of the keys has failed, and --timeout has passed: %w", err))
 		}
 	})
-	for state, err := range c.WatchPrefix(ctx, p.options.Prefix, giveUp, client.OnlyChanges{}) {
+	for state, err := range c.WatchPrefix(ctx, prefix, giveUp, client.OnlyChanges{}) {
 		if err != nil {
 			return state, cmp.Or(context.Cause(ctx), err)
 		}

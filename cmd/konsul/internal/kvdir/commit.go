@@ -153,7 +153,7 @@ func (c *commit) prune() error {
 		}
 		c.deletedFiles++
 	}
-	for _, name := range slices.Backward(slices.Sorted(maps.Keys(c.foundDirs))) {
+	for _, name := range slices.Backward(slices.Sorted(maps.Keys(c.prunableDirs()))) {
 		if !c.folders[name] {
 			_ = c.remove(name, true) // it stays if it still has entries
 		}

@@ -23,6 +23,8 @@ type Options struct {
 	Prefix string
 	// Prune deletes the files that have no key.
 	Prune bool
+	// Overwrite also replaces and deletes the files that are not as a pull has written them.
+	Overwrite bool
 	// Mode has the permission bits of the files. Whoever may read them may also list and enter the
 	// directories.
 	Mode fs.FileMode
@@ -48,6 +50,11 @@ type Dir struct {
 	root, meta *folder
 	lock       *os.File
 
+	// base is the content of baseFile while the directory is open.
+	base       Base
+	baseWriter baseWriter
+	failed     bool // the last Sync
+
 	// stamps describes the files whose content is known, so that Sync need not read them again.
 	stamps map[string]stamp
 	seed   maphash.Seed
@@ -59,6 +66,8 @@ type Dir struct {
 	state   client.PrefixState
 	ttls    map[string]int64
 	invalid map[string]error
+	// folderKeys has the names of the keys for which IsFolderKey holds.
+	folderKeys map[string]bool
 	// wire is intact only if each key of state has its file or is invalid, and no other program
 	// has changed the directory since.
 	wire tripwire
@@ -118,11 +127,16 @@ func (d *Dir) openLocked() (err error) {
 	if err := lock(d.lock); err != nil {
 		return err
 	}
+	d.base, err = d.readBase()
+	if err != nil {
+		return err
+	}
 	return removeAll(d.meta, stagingDir) // a killed process may have left it
 }
 
 // Close releases the directory. Sync has synced all files, so an error here could lose nothing.
 func (d *Dir) Close() {
+	d.baseWriter.close()
 	if d.lock != nil {
 		unlock(d.lock)
 		_ = d.lock.Close()
@@ -144,15 +158,21 @@ func (d *Dir) Close() {
 // other errors, some files may be new. Every file is complete at all times.
 func (d *Dir) Sync(ctx context.Context, state client.PrefixState) (Result, error) {
 	d.state.Merge(state)
-	if err := d.open(); err != nil {
+	err := d.open()
+	if err == nil && d.failed {
+		d.baseWriter.close()
+		d.base, err = d.readBase() // it finds the files that the failed commit has written
+	}
+	if err != nil {
 		return Result{}, err
 	}
 	u := &update{Dir: d, changed: state.Changed}
-	err := u.plan(ctx)
+	err = u.plan(ctx)
 	if err == nil {
 		err = u.write(ctx)
 	}
-	if err != nil || u.doubt != "" || len(u.skipped) > len(d.invalid) {
+	d.failed = err != nil
+	if d.failed || u.doubt != "" || len(u.foreign) > 0 || len(u.skipped) > len(d.invalid) {
 		d.wire.disarm()
 		u.forgetStaged()
 	}

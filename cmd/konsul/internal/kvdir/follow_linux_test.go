@@ -32,7 +32,7 @@ func follow(t *testing.T, keys int, o Options) *follower {
 	d, err := New(t.TempDir(), nil, o)
 	require.NoError(t, err)
 	t.Cleanup(d.Close)
-	entries := map[string]client.Entry{"app/folder/": {}}
+	entries := map[string]client.Entry{"app/folder/": {Value: []byte("invalid")}}
 	for i := range keys {
 		entries[fmt.Sprintf("app/old/%d/%d", i/500, i)] = client.Entry{Value: []byte("old")}
 	}
@@ -78,6 +78,11 @@ func (f *follower) tree(skip string) map[string]string {
 		found[name] = fmt.Sprintf("%v %s", info.Mode(), content)
 		return nil
 	}))
+	// The lines of baseFile depend on the way to a state.
+	base, err := f.readBase()
+	require.NoError(f, err)
+	require.Equal(f, f.base, base)
+	found[metaDir+"/"+baseFile] = string(baseLines(agreed, base))
 	return found
 }
 

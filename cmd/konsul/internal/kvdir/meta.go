@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
+	"os"
 	"path"
 	"path/filepath"
 	"slices"
@@ -23,6 +24,10 @@ const (
 	stagingDir = "staging"
 	// originFile has the id of the cluster and the prefix from which the files are.
 	originFile = "origin"
+	// baseFile has the Base. Older releases wrote none.
+	baseFile = "base"
+	// ownedFile exists once a pull with Prune has left only the files of keys.
+	ownedFile = "owned"
 	// ttlFile has a line in ttlFormat for each file whose key expires.
 	ttlFile   = "ttls"
 	ttlFormat = "%d %q\n" // seconds and name
@@ -35,7 +40,7 @@ const (
 )
 
 // maxMetaSize bounds a file in metaDir when it is read.
-const maxMetaSize = 256 << 20
+const maxMetaSize = 1 << 30
 
 func (d *Dir) metaPath(name string) string { return filepath.Join(d.path, metaDir, name) }
 
@@ -54,14 +59,9 @@ func (d *Dir) writeMeta(name, content string) error {
 	if err != nil || old == content {
 		return err
 	}
-	const temporary = "temporary"
-	_ = d.meta.remove(temporary, false) // createMeta fails if it still exists
-	err = d.createMeta(temporary, content)
+	file, err := d.replaceMeta(name, []byte(content))
 	if err == nil {
-		err = d.meta.rename(temporary, d.meta, name)
-	}
-	if err == nil {
-		err = d.meta.sync()
+		err = file.Close()
 	}
 	if err != nil {
 		return d.failure("writing", path.Join(metaDir, name), err)
@@ -69,14 +69,26 @@ func (d *Dir) writeMeta(name, content string) error {
 	return nil
 }
 
-func (d *Dir) createMeta(name, content string) error {
-	file, err := d.meta.openFile(name, createFlags, 0o600)
+// replaceMeta atomically replaces a file in metaDir, and returns it still open.
+func (d *Dir) replaceMeta(name string, content []byte) (*os.File, error) {
+	const temporary = "temporary"
+	_ = d.meta.remove(temporary, false) // openFile fails if it still exists
+	file, err := d.meta.openFile(temporary, createFlags, 0o600)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	_, err = file.WriteString(content)
+	_, err = file.Write(content)
 	_, errMode := addMode(file, 0o600)
-	return cmp.Or(err, errMode, file.Sync(), file.Close())
+	err = cmp.Or(err, errMode, file.Sync())
+	if err == nil {
+		err = cmp.Or(d.meta.rename(temporary, d.meta, name), d.meta.sync())
+	}
+	if err != nil {
+		_ = file.Close()
+		_ = d.meta.remove(temporary, false)
+		return nil, err
+	}
+	return file, nil
 }
 
 func (d *Dir) hasMark(name string) bool {
@@ -90,9 +102,10 @@ func (d *Dir) setMark(name string, exists bool) (err error) {
 	switch {
 	case exists == d.hasMark(name):
 	case exists:
-		err = d.createMeta(name, "")
+		var file *os.File
+		file, err = d.replaceMeta(name, nil)
 		if err == nil {
-			err = d.meta.sync()
+			err = file.Close()
 		}
 	default:
 		err = d.meta.remove(name, false)
@@ -132,7 +145,19 @@ type Metadata struct {
 	Incomplete bool
 	// TTLs has the TTLs that the keys had left, by the names of their files.
 	TTLs map[string]time.Duration
+	// Base is nil after a pull of an older release, and after an interrupted first pull.
+	Base Base
+
+	origin string
 }
+
+// Exists reports whether a pull has written the directory.
+func (m Metadata) Exists() bool { return m.origin != "" || m.Base != nil || m.Incomplete }
+
+// IsFrom reports whether the files are from a prefix of a cluster.
+func (m Metadata) IsFrom(cluster, prefix string) bool { return m.origin == originOf(cluster, prefix) }
+
+func originOf(cluster, prefix string) string { return fmt.Sprintf("%s %q\n", cluster, prefix) }
 
 // ReadMetadata returns the Metadata of a directory. It is zero if no pull has written there.
 func ReadMetadata(dir string) (Metadata, error) {
@@ -149,11 +174,13 @@ func ReadMetadata(dir string) (Metadata, error) {
 	if err != nil {
 		return Metadata{}, d.failure("reading", metaDir, err)
 	}
-	lines, err := d.readMeta(ttlFile)
-	if err != nil {
+	lines, errTTLs := d.readMeta(ttlFile)
+	origin, errOrigin := d.readMeta(originFile)
+	base, errBase := d.readBase()
+	if err := cmp.Or(errTTLs, errOrigin, errBase); err != nil {
 		return Metadata{}, err
 	}
-	m := Metadata{Incomplete: d.hasMark(incompleteFile), TTLs: map[string]time.Duration{}}
+	m := Metadata{Incomplete: d.hasMark(incompleteFile), TTLs: map[string]time.Duration{}, Base: base, origin: origin}
 	for line := range strings.Lines(lines) {
 		var seconds uint32
 		var name string

@@ -19,7 +19,7 @@ const (
 )
 
 var (
-	errEmptyName = errors.New("it ends with a slash, or has two in a row")
+	errEmptyName = errors.New("it has a value and ends with a slash, or has two slashes in a row")
 	errDotName   = errors.New("a part of it starts with a dot")
 	errCharacter = errors.New("it has a character that a file name cannot have")
 	errLongName  = fmt.Errorf("a part of it has more than %d bytes", maxName)
@@ -80,7 +80,7 @@ func isBelow(name, dir string) bool {
 // chooseNames divides the keys into wanted and skipped ones.
 func (u *update) chooseNames() {
 	u.wanted = make(map[string][]byte, len(u.state.Entries))
-	u.skipped = map[string]error{}
+	u.skipped, u.folderKeys = map[string]error{}, map[string]bool{}
 	u.ttls, u.ttlsChanged = map[string]int64{}, true
 	for key, entry := range u.state.Entries {
 		name := strings.TrimPrefix(key, u.options.Prefix)
@@ -98,7 +98,17 @@ func (u *update) chooseNames() {
 	}
 }
 
+// IsFolderKey reports whether a key only stands for a folder, as those of Consul's console do. Such
+// a key needs no file.
+func IsFolderKey(key string, value []byte) bool {
+	return len(value) == 0 && strings.HasSuffix(key, "/")
+}
+
 func (u *update) choose(name string, value []byte) {
+	if IsFolderKey(u.options.Prefix+name, value) {
+		u.folderKeys[name] = true
+		return
+	}
 	if err := u.checkName(name); err != nil {
 		u.skipped[name] = err
 	} else {

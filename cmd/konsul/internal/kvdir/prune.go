@@ -37,6 +37,7 @@ func (u *update) planDeletes(ctx context.Context) error {
 			_, isHidden := slices.BinarySearch(hidden, name)
 			return isHidden
 		})
+		u.keepForeign()
 	}
 	return nil
 }
@@ -54,7 +55,7 @@ func (u *update) checkOrigin(missing []string) (trusted bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	current := fmt.Sprintf("%s %q\n", u.state.Cluster, u.options.Prefix)
+	current := originOf(u.state.Cluster, u.options.Prefix)
 	// As in `kv apply`, an empty source must not remove files of an unknown origin. It is usually a
 	// wrong prefix or address.
 	if recorded == "" && len(u.state.Entries) == 0 {

@@ -10,6 +10,8 @@ import (
 	"runtime"
 	"slices"
 	"strings"
+
+	"github.com/neogan74/konsul/client"
 )
 
 // stamp describes a file whose content is known. As git does, we assume that a file with the same
@@ -37,6 +39,7 @@ func (u *update) forgetStaged() {
 func (u *update) scan(ctx context.Context) error {
 	u.found = make(map[string]bool, len(u.wanted))
 	u.foundDirs = map[string]bool{}
+	u.scannedAll = true
 	maps.DeleteFunc(u.stamps, func(name string, _ stamp) bool {
 		_, isWanted := u.wanted[name]
 		return !isWanted
@@ -109,6 +112,7 @@ func (u *update) scanChanged(keys map[string]bool) bool {
 	for _, key := range slices.Sorted(maps.Keys(keys)) {
 		name := strings.TrimPrefix(key, u.options.Prefix)
 		delete(u.skipped, name)
+		delete(u.folderKeys, name)
 		delete(u.stamps, name)
 		entry, exists := u.state.Entries[key]
 		u.recordTTL(name, entry.ExpiresIn)
@@ -144,10 +148,12 @@ func (u *update) scanName(dirs *cursor, name string) bool {
 	return !file.mode.IsDir()
 }
 
-// isCurrent reports whether a regular file in dir has the wanted content and mode.
+// isCurrent reports whether a regular file in dir has the wanted content and mode. It also
+// finds the edited files.
 func (u *update) isCurrent(dir *folder, base, name string) bool {
 	value, hasKey := u.wanted[name]
 	if !hasKey {
+		u.checkStale(dir, base, name)
 		return false
 	}
 	if known, isKnown := u.stamps[name]; isKnown {
@@ -156,12 +162,17 @@ func (u *update) isCurrent(dir *folder, base, name string) bool {
 			return true
 		}
 	}
-	content, file, err := dir.readFile(base, int64(len(value)), u.buffer)
-	if err != nil {
+	content, file, err := dir.readFile(base, client.MaxValueLen, u.buffer)
+	if err == nil {
+		u.buffer = content
+	}
+	if err != nil || !bytes.Equal(content, value) {
+		if u.keepsEdits() && (err != nil || HashOf(content) != u.base[name]) {
+			u.edited[name] = true
+		}
 		return false
 	}
-	u.buffer = content
-	if !bytes.Equal(content, value) || (file.mode != u.options.Mode && runtime.GOOS != "windows") {
+	if file.mode != u.options.Mode && runtime.GOOS != "windows" {
 		return false
 	}
 	u.remember(name, file, value)

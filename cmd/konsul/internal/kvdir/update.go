@@ -48,9 +48,21 @@ type update struct {
 	found map[string]bool
 	// foundDirs has the existing directories.
 	foundDirs map[string]bool
+	// scannedAll is set unless the plan is only for the changed keys.
+	scannedAll bool
+	// edited has the files that stay although their keys differ, and foreign those that stay
+	// although they have no key.
+	edited  map[string]bool
+	foreign []string
+	// stale is true for the files without a key that are as a pull has written them.
+	stale map[string]bool
+	// prunesAll is set if Prune also deletes the other ones.
+	prunesAll bool
 
 	// The plan. The names are sorted.
 	creates, replaces, deletes []string
+	// agreed has the entries of the Base that change.
+	agreed map[string]Hash
 	// origin is the next content of originFile.
 	origin string
 	// doubt, if not empty, says why missing keys do not count as deleted.
@@ -67,6 +79,8 @@ func (u *update) isLarge() bool { return len(u.state.Entries) > alwaysScanned }
 
 // plan compares the directory with the state. It changes no file.
 func (u *update) plan(ctx context.Context) error {
+	u.edited, u.stale = map[string]bool{}, map[string]bool{}
+	u.prunesAll = u.options.Overwrite || (u.options.Follow && u.hasMark(ownedFile))
 	if u.changed == nil || !u.isLarge() || !u.wire.intact() || !u.scanChanged(u.changed) {
 		u.chooseNames()
 		if err := u.scan(ctx); err != nil {
@@ -80,7 +94,7 @@ func (u *update) plan(ctx context.Context) error {
 		equal, exists := u.found[name]
 		if !exists {
 			u.planCreate(name)
-		} else if !equal {
+		} else if !equal && !u.edited[name] {
 			u.replaces = append(u.replaces, name)
 		}
 	}
@@ -108,7 +122,8 @@ func (u *update) planCreate(name string) {
 
 func (u *update) result() Result {
 	r := Result{Written: u.written, Deleted: len(u.deletes), Skipped: len(u.skipped), Pending: u.pending}
-	r.Unchanged = len(u.state.Entries) - r.Written - r.Skipped
+	r.Unchanged = len(u.state.Entries) - r.Written - r.Skipped - len(u.folderKeys) - len(u.edited)
+	r.Problems = u.keptProblems()
 	if u.doubt != "" {
 		r.Problems = append(r.Problems, u.doubt)
 	}

@@ -24,6 +24,14 @@ func (u *update) write(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if err := u.commitBase(); err != nil {
+		return err
+	}
+	if u.options.Prune && u.doubt == "" && len(u.foreign) == 0 {
+		if err := u.setMark(ownedFile, true); err != nil {
+			return err
+		}
+	}
 	return u.setMark(incompleteFile, len(u.skipped) > 0 || u.state.Partial)
 }
 
@@ -38,6 +46,9 @@ func (u *update) recordPlan() error {
 		if err := u.writeMeta(file[0], file[1]); err != nil {
 			return err
 		}
+	}
+	if err := u.planBase(); err != nil {
+		return err
 	}
 	if len(u.creates) > 0 {
 		if err := u.setMark(incompleteFile, true); err != nil {

@@ -22,18 +22,25 @@ type directory struct {
 
 // read adds the files, and what `kv pull` has recorded about their keys.
 func (d directory) read() error {
+	// A running pull records a file after it has written it. In the other order, a file that it
+	// replaces meanwhile would look edited back to its old value.
+	pulled, err := kvdir.ReadMetadata(d.root)
+	if err != nil {
+		return err
+	}
 	if err := d.walk(d.root, d.Prefix, 0); err != nil {
 		return err
 	}
-	pulled, err := kvdir.ReadMetadata(d.root)
-	d.Incomplete = pulled.Incomplete
+	if pulled.Exists() {
+		d.Pulled = &Pulled{Metadata: pulled, Path: d.root}
+	}
 	d.TTLs = map[string]time.Duration{}
 	for name, ttl := range pulled.TTLs {
 		if _, exists := d.Items[d.Prefix+name]; exists {
 			d.TTLs[d.Prefix+name] = ttl
 		}
 	}
-	return err
+	return nil
 }
 
 func (d directory) walk(dir, prefix string, depth int) error {

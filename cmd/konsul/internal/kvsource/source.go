@@ -49,8 +49,8 @@ type Keys struct {
 	// Omitted has the keys that a document names without a value. An unset variable of a template
 	// also leaves such a name, so the user should see them. ReadBackup also omits keys.
 	Omitted []string
-	// Incomplete reports that the source is a directory from `kv pull` that may lack some keys.
-	Incomplete bool
+	// Pulled is nil unless the source is a directory from `kv pull`.
+	Pulled *Pulled
 }
 
 // Read returns the keys of a source. The path "-" is a document on stdin. A source without keys is

@@ -1,0 +1,154 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+
+	"github.com/spf13/cobra"
+
+	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/cmd/konsul/internal/kvdir"
+	"github.com/neogan74/konsul/cmd/konsul/internal/kvsource"
+)
+
+const applyPulledHelp = "If `kv pull` has written SOURCE from the same cluster and prefix, the command\n" +
+	"writes only the files that you have changed since, and keeps the changes of\n" +
+	"others. If a file and its key have both changed, it writes nothing and exits\n" +
+	"with 1. --overwrite makes the prefix equal to the files instead. See\n" +
+	"docs/guides/pull.md.\n\n"
+
+// maxMergeNamed bounds the keys that a message about a merge names.
+const maxMergeNamed = 10
+
+// pulledSource has what `kv apply` needs for a directory of `kv pull`.
+type pulledSource struct {
+	pulled    *kvsource.Pulled // nil for any other source
+	overwrite bool
+}
+
+func (p *pulledSource) registerPulled(cmd *cobra.Command) {
+	cmd.Flags().BoolVar(&p.overwrite, "overwrite", false,
+		"for a pulled directory, also revert what others have changed since the pull")
+}
+
+// executeSource is execute. For a pulled directory, it first merges the files with the stored keys.
+func (a *applyCommand) executeSource(cmd *cobra.Command, c *client.Client) error {
+	if a.pulled == nil {
+		return a.execute(cmd, c)
+	}
+	o := &a.options
+	state, err := a.firstState(cmd.Context(), c, o.Prefix)
+	if err != nil {
+		return err
+	}
+	if state.Partial {
+		return fmt.Errorf("the token may not read every key below %q; `konsul acl self` shows what it may do", o.Prefix)
+	}
+	if !a.pulled.IsFrom(state.Cluster, o.Prefix) {
+		return a.executeWhole(cmd, c, state)
+	}
+	edits := a.pulled.Edits(o.Prefix, o.Items, o.Prune)
+	if a.overwrite {
+		err = a.executeWhole(cmd, c, state)
+	} else {
+		err = a.executeEdits(cmd, c, state)
+	}
+	if !o.DryRun {
+		a.recordApplied(cmd, c, edits, err == nil)
+	}
+	return err
+}
+
+// executeWhole makes the prefix equal to the files, as for any other directory.
+func (a *applyCommand) executeWhole(cmd *cobra.Command, c *client.Client, state client.PrefixState) error {
+	if a.pulled.Incomplete && a.options.Prune {
+		return &ExitError{Code: exitUsage, Err: fmt.Errorf("kv apply: the last `konsul kv pull` to %q could not "+
+			"write or read every key, and --prune would delete these keys; omit --prune, or pull again without "+
+			"errors and with a token that may read the whole prefix", a.pulled.Path)}
+	}
+	kvsource.Merge{Items: a.options.Items, TTLs: a.options.TTLs}.KeepFolders(state.Entries)
+	return a.execute(cmd, c)
+}
+
+// executeEdits writes only what the user has changed. The node compares with the merged state, so
+// it also keeps the writes that follow it.
+func (a *applyCommand) executeEdits(cmd *cobra.Command, c *client.Client, state client.PrefixState) error {
+	o := &a.options
+	m := a.pulled.Merge(o.Prefix, o.Items, state.Entries, o.Prune)
+	conflict := a.conflictError(cmd, c, m.Conflicts)
+	if conflict != nil && !o.Partial {
+		return conflict
+	}
+	if len(m.Items) == 0 {
+		return fmt.Errorf("nothing is written: the keys of all files below %q were deleted since the pull; "+
+			"add --overwrite to create them again", o.Prefix)
+	}
+	if len(m.Newer) > 0 && !a.json {
+		fmt.Fprintln(cmd.ErrOrStderr(), "keys that differ from the last pull, and are kept:",
+			someKeys(m.Newer[:min(len(m.Newer), maxMergeNamed)], uint64(len(m.Newer))))
+	}
+	o.Items, o.TTLs = m.Items, m.TTLs
+	o.From, o.Cluster = client.Point{Index: state.Index}, state.Cluster
+	if err := a.execute(cmd, c); err != nil {
+		return err
+	}
+	return conflict
+}
+
+// conflictError names the keys and their last changes. It returns nil if there are none.
+func (a *applyCommand) conflictError(cmd *cobra.Command, c *client.Client, keys []string) error {
+	if len(keys) == 0 {
+		return nil
+	}
+	var named []client.Difference
+	for _, key := range keys[:min(len(keys), maxMergeNamed)] {
+		d := client.Difference{Key: key}
+		log, err := c.Changes().Log(cmd.Context(), client.LogOptions{Key: key, Limit: 1})
+		if err == nil && len(log.Changes) > 0 { // or else the change is printed as unknown
+			last := log.Changes[0]
+			d.Index, d.Author, d.Message, d.Undoes = last.Index, last.Author, last.Message, last.Undoes
+		}
+		named = append(named, d)
+	}
+	outcome := "nothing is written"
+	if a.options.Partial {
+		outcome = "some keys are not written"
+	}
+	cause := "these keys and their files have both changed since the pull"
+	advice := "move these files away, pull again, and repeat your edits in the new files; the pull keeps your " +
+		"other edits"
+	if a.pulled.Base == nil {
+		cause = "these keys differ from their files, and the pull has not recorded what it wrote"
+		advice = "copy your edits elsewhere and pull again, or check the differences with `--overwrite --dry-run` " +
+			"and write them with --overwrite"
+	}
+	code := exitFailed
+	if a.options.DryRun {
+		code = exitDiffers
+	}
+	return &ExitError{Code: code, Err: fmt.Errorf("kv apply: %s, because %s:%s\n%s",
+		outcome, cause, keyLines(named, uint64(len(keys)), keyAndLastChange), advice)}
+}
+
+// recordApplied makes the stored edits the base of the next ones. If the apply is not complete, it
+// asks the cluster which these are.
+func (a *applyCommand) recordApplied(cmd *cobra.Command, c *client.Client, edits map[string]kvdir.Hash, complete bool) {
+	if !complete && len(edits) > 0 {
+		state, err := a.firstState(cmd.Context(), c, a.options.Prefix)
+		if err != nil || a.pulled.Base == nil || !a.pulled.IsFrom(state.Cluster, a.options.Prefix) {
+			return // the repeated command records them
+		}
+		maps.DeleteFunc(edits, func(name string, hash kvdir.Hash) bool {
+			return hash != kvsource.StoredHash(state.Entries, a.options.Prefix+name)
+		})
+	}
+	if len(edits) == 0 {
+		return
+	}
+	err := kvdir.RecordApplied(a.pulled.Path, edits)
+	if err != nil && !errors.Is(err, kvdir.ErrBusy) {
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: the apply is not recorded in the directory, so pull again before "+
+			"the next edit: %s\n", Reason(err))
+	}
+}
