@@ -44,6 +44,7 @@ func (s *Store) loops(ticks *clustertime.Ticker) []loop {
 		{"log conflicts", func() { s.every(leadershipPoll, func() { s.logMatch.Resolve(s.IsLeader()) }) }},
 		{"comparison", func() { s.every(divergence.StepInterval, func() { s.comparison.Step(s.closing) }) }},
 		{"restores", func() { s.restorer.Run(s.stopping) }},
+		{"replaced states", func() { s.every(historyPoll, func() { s.keeper.Step(s.closing) }) }},
 		{"free space", func() { s.every(disk.CheckInterval, s.disk.Check) }},
 		{"space for snapshots", s.watchSnapshotSpace},
 		{"disks of the voters", s.guard.watch},

@@ -19,6 +19,7 @@ import (
 	"github.com/neogan74/konsul/raftstore/disk"
 	"github.com/neogan74/konsul/raftstore/internal/clustertime"
 	"github.com/neogan74/konsul/raftstore/internal/raftlog"
+	"github.com/neogan74/konsul/raftstore/internal/replaced"
 	"github.com/neogan74/konsul/raftstore/internal/snapstore"
 	"github.com/neogan74/konsul/raftstore/internal/transport"
 	"github.com/neogan74/konsul/raftstore/timing"
@@ -40,6 +41,7 @@ type node struct {
 	snaps   *snapstore.Store
 	db      *mvcc.DB
 	fsm     *fsm.FSM
+	keeper  *replaced.Keeper
 	clock   *clustertime.Clock
 	client  *peer.Client
 	addr    string // advertised

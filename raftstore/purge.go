@@ -128,9 +128,13 @@ func (c *compactor) purgeInBackground() {
 }
 
 // purge removes the versions before an index from the engine's tables, the Raft log and the
-// snapshots, and the dropped changes from the history. It records its success last, so a purge that
-// a crash interrupts is repeated. The caller holds c.purging.
+// snapshots, the dropped changes from the history, and the states that restores have replaced. It
+// records its success last, so a purge that a crash interrupts is repeated. The caller holds
+// c.purging.
 func (c *compactor) purge(ctx context.Context, index uint64) (mvcc.Maintained, error) {
+	if err := c.keeper.Prune(ctx); err != nil {
+		return mvcc.Maintained{}, fmt.Errorf("removing the states that restores have replaced: %w", err)
+	}
 	if err := c.beginLogFile(ctx); err != nil {
 		return mvcc.Maintained{}, err
 	}

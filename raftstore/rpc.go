@@ -18,8 +18,8 @@ import (
 	"github.com/neogan74/konsul/raftstore/timing"
 )
 
-// The methods of this package on internal/peer. Package restore has 5 and 9, other packages' ids
-// start at 100.
+// The methods of this package on internal/peer. Package restore has 5, 9 and 21, and package
+// replaced 22 and 23. Other packages' ids start at 100.
 const (
 	methodApply        uint16 = 1  // an encoded command -> timing.Stages and command.Result; leader
 	methodReadIndex    uint16 = 2  // readindex.Request, or nothing -> readindex.Response; leader

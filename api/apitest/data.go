@@ -8,6 +8,7 @@ import (
 
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/backup"
 	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/disk"
@@ -34,6 +35,19 @@ func (l *Local) RestoreProgress() (wire.RestoreProgress, error) { return l.FSM.R
 
 // CheckRestoreSpace implements backups.Node.
 func (l *Local) CheckRestoreSpace(snapshot.Footer) error { return nil }
+
+// ReplacedStates implements backups.Node. A Local keeps none.
+func (l *Local) ReplacedStates() ([]raftstore.ReplacedState, error) { return nil, nil }
+
+// FindReplaced implements backups.Node.
+func (l *Local) FindReplaced(context.Context, uint64) (raftstore.ReplacedState, error) {
+	return raftstore.ReplacedState{}, backup.ErrNotFound
+}
+
+// OpenReplaced implements backups.Node.
+func (l *Local) OpenReplaced(context.Context, uint64) (io.ReadSeeker, error) {
+	return nil, backup.ErrNotFound
+}
 
 // Disk implements admin.Node. It measures nothing.
 func (l *Local) Disk() *disk.Monitor { return new(disk.Monitor) }

@@ -68,7 +68,7 @@ func Recover(
 	}
 	defer files.Close()
 	r := &recovery{Files: files, dir: cfg.DataDir, origin: origin}
-	r.fsm, err = fsm.New(files.DB, cfg.Files().Logger, prometheus.NewRegistry())
+	r.fsm, err = fsm.New(files.DB, cfg.Files().Logger, prometheus.NewRegistry(), fsm.WithHold())
 	if err != nil {
 		return plan, err
 	}

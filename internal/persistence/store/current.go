@@ -10,8 +10,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/hashicorp/go-hclog"
-
 	"github.com/neogan74/konsul/internal/disk/filesys"
 	"github.com/neogan74/konsul/internal/disk/ioerr"
 	"github.com/neogan74/konsul/internal/disk/statefile"
@@ -24,6 +22,7 @@ import (
 //	engine/CURRENT   the name of the live engine directory, and a newline
 //	engine/<n>/      Badger's files and state.json; n counts up
 //	engine/history/  the change logs
+//	engine/replaced/ the states that restores have replaced (package raftstore)
 const (
 	// EngineDir is the engine's part of a data directory.
 	EngineDir   = "engine"
@@ -137,9 +136,13 @@ func engineNames(root string) ([]string, error) {
 	return names, nil
 }
 
-// removeUnusedDirs removes every engine directory but the live one: an interrupted Replace has left
-// it. The caller has the lock, so no other process is creating one.
-func removeUnusedDirs(root, live string, log hclog.Logger) error {
+// removeUnusedDirs removes every engine directory that is neither live nor held: an interrupted
+// Replace has left it. The caller has the lock, so no other process is creating one.
+func (s *Store) removeUnusedDirs(live string) error {
+	root := s.root
+	if err := s.unmark(live); err != nil { // the replay of the restore holds it again
+		return err
+	}
 	names, err := engineNames(root)
 	if err != nil {
 		return err
@@ -148,7 +151,14 @@ func removeUnusedDirs(root, live string, log hclog.Logger) error {
 		if name == live {
 			continue
 		}
-		log.Info("removing an engine directory that is not in use", "dir", filepath.Join(root, name))
+		held, err := s.loadHeld(name)
+		if err != nil {
+			return err
+		}
+		if held {
+			continue
+		}
+		s.log.Info("removing an engine directory that is not in use", "dir", filepath.Join(root, name))
 		if err := os.RemoveAll(filepath.Join(root, name)); err != nil {
 			return fmt.Errorf("removing leftover engine: %w", err)
 		}

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 
 	"filippo.io/age"
 )
@@ -79,6 +80,33 @@ func (k *FileKeys) Reader(src io.Reader) (io.Reader, error) {
 		return nil, fmt.Errorf("%w: %s", ErrWrongKey, identity.foreign)
 	}
 	return nil, fmt.Errorf("%w: its header: %w", ErrDamaged, err)
+}
+
+// Section is Reader with random access. Its errors wrap ErrDamaged, or are those of src.
+func (k *FileKeys) Section(src *io.SectionReader) (*io.SectionReader, error) {
+	r, size, err := age.DecryptReaderAt(src, src.Size(), &identity{keys: k})
+	if err != nil {
+		return nil, asDamage(err)
+	}
+	return io.NewSectionReader(sectionReader{r}, 0, size), nil
+}
+
+type sectionReader struct{ r io.ReaderAt }
+
+func (s sectionReader) ReadAt(b []byte, offset int64) (int, error) {
+	n, err := s.r.ReadAt(b, offset)
+	if err != nil && (n < len(b) || !errors.Is(err, io.EOF)) {
+		return n, asDamage(err)
+	}
+	return n, nil
+}
+
+// asDamage wraps ErrDamaged, unless the error is one of the file system.
+func asDamage(err error) error {
+	if errors.As(err, new(*fs.PathError)) {
+		return err
+	}
+	return fmt.Errorf("%w: %s", ErrDamaged, err.Error())
 }
 
 // PlainSize returns the decrypted size of an encrypted file of size bytes; all headers have the

@@ -49,6 +49,8 @@ type Files struct {
 	Log       *raftlog.Log
 	Snapshots *snapstore.Store
 	DB        *mvcc.DB
+	// Keys encrypt the files that hold a whole state; nil for none.
+	Keys *encryption.FileKeys
 
 	dir  string
 	lock io.Closer
@@ -73,6 +75,9 @@ func Open(o Options, forRecovery bool) (f *Files, from Origin, err error) {
 	keys, err := openKeys(o)
 	if err != nil {
 		return f, from, err
+	}
+	if keys != nil {
+		f.Keys = keys.Files()
 	}
 	// datadir.CheckFormat cannot find this, because it has no keys.
 	if f.dir != "" && history.IsEarly(filepath.Join(f.dir, store.EngineDir), keys.EngineKey()) {

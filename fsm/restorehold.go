@@ -1,0 +1,60 @@
+package fsm
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/persistence/store"
+	"github.com/neogan74/konsul/internal/snapshot"
+)
+
+// WithHold makes a restore hold the state that it replaces (store.Store.Hold), so that the restore
+// can be taken back. The caller saves and removes these states.
+func WithHold() Option {
+	return func(f *FSM) { f.holds = true }
+}
+
+// checkAndSync is c.check. Meanwhile it makes the state durable, for which hold would otherwise
+// lengthen the pause of writes.
+func (f *FSM) checkAndSync(c *restoreCommit) (res *command.Result, backup *snapshot.Header, err error) {
+	var sync errgroup.Group
+	if f.holds {
+		sync.Go(func() error { return f.db.MakeDurable(context.Background(), c.view.Index()) })
+	}
+	res, backup, err = c.check()
+	if syncErr := sync.Wait(); err == nil && !store.IsNoSpace(syncErr) { // hold waits for space
+		err = syncErr
+	}
+	return res, backup, err
+}
+
+// hold holds the state before c, which the state at the index restore is about to replace.
+func (f *FSM) hold(c *restoreCommit, restore uint64) error {
+	if !f.holds {
+		return nil
+	}
+	id, err := clusterID(c.view)
+	if err != nil {
+		return err
+	}
+	counts := f.db.Counts()
+	h, err := f.backupHeader(snapshot.Header{
+		ClusterID: id,
+		Index:     c.view.Index(),
+		CreatedAt: time.Now().UnixNano(), //nolint:forbidigo // a date
+		Keys:      counts.Keys,
+		Services:  counts.Services,
+		Format:    c.format,
+	}, 0)
+	if err == nil {
+		err = f.db.Store().Hold(context.Background(), restore, h)
+	}
+	if err != nil {
+		return fmt.Errorf("keeping the replaced state: %w", err)
+	}
+	return nil
+}

@@ -1,0 +1,88 @@
+package raftstore
+
+import (
+	"context"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/raftstore/internal/replaced"
+)
+
+// ReplacedState is a state that a restore has replaced, and that a member keeps as a backup.
+type ReplacedState = replaced.State
+
+// saveStep is more than the save of a replaced state writes between two checks of the free space.
+const saveStep = 20 << 20
+
+// openKeeper is called before other members can connect.
+func (s *Store) openKeeper() (err error) {
+	s.keeper, err = replaced.Open(replaced.Options{
+		DB:   s.db,
+		Keys: s.files.Keys,
+		// It may use the minimum, because it then frees a whole engine.
+		CheckSpace: func() error { return s.disk.FitsAboveReserve("saving the replaced state", saveStep) },
+		Switching:  (&switchWatch{node: s.node}).switching,
+		Others: func() []raft.Server {
+			return slices.DeleteFunc(slices.Clone(s.servers()), func(m raft.Server) bool {
+				return string(m.ID) == s.NodeID()
+			})
+		},
+		Server:  s.server,
+		Client:  s.client,
+		Timeout: s.cfg.RequestTimeout,
+		Logger:  s.log,
+	})
+	return err
+}
+
+// finishTime is how long a replaced state waits for a fast-forward, beyond the time of a scan.
+const finishTime = 10 * time.Second
+
+// switchWatch is for one goroutine.
+type switchWatch struct {
+	*node
+	finishing time.Time // when the fast-forward began; zero = there is none
+}
+
+// switching reports whether writes pause for a restore. A fast-forward that takes long does not
+// count, because it may be waiting for the space of the old engine.
+func (w *switchWatch) switching() bool {
+	p, err := w.RestoreProgress()
+	if p.Phase != wire.RestoreFinishing {
+		w.finishing = time.Time{}
+		return err != nil || p.Phase == wire.RestoreVerifying || p.Phase == wire.RestoreBuilding
+	}
+	if w.finishing.IsZero() {
+		w.finishing = time.Now()
+	}
+	return time.Since(w.finishing) < finishTime+w.db.ScanTime()
+}
+
+// ReplacedStates returns the states that this node keeps, the oldest first. It needs no leader.
+func (s *Store) ReplacedStates() ([]ReplacedState, error) { return s.keeper.List() }
+
+// FindReplaced describes the state before the restore with this index, which any member may keep.
+// Errors: backup.ErrNotFound.
+func (s *Store) FindReplaced(ctx context.Context, restore uint64) (ReplacedState, error) {
+	return s.keeper.Find(ctx, restore)
+}
+
+// OpenReplaced returns the state of FindReplaced as an unencrypted backup, which can be read until
+// ctx ends. It waits until the state is saved. Errors: backup.ErrNotFound, ErrNotReady.
+func (s *Store) OpenReplaced(ctx context.Context, restore uint64) (io.ReadSeeker, error) {
+	if err := s.usable(); err != nil {
+		return nil, err
+	}
+	if _, _, hasLeader := s.Leader(); hasLeader { // without one, the state can still be downloaded
+		reading, cancel := context.WithTimeout(ctx, s.cfg.RequestTimeout)
+		defer cancel()
+		if err := s.catchUp(reading, nil); err != nil { // this node must know every drop
+			return nil, err
+		}
+	}
+	return s.keeper.Open(ctx, restore)
+}
