@@ -80,10 +80,17 @@ func TestResetCanBeThoughtAbout(t *testing.T) {
 // responding runs a command on a terminal and answers its question.
 func responding(t *testing.T, response string, args ...string) (code int, output string) {
 	t.Helper()
+	return respondingAfter(t, func() {}, response, args...)
+}
+
+// respondingAfter is responding, and calls meanwhile while the command waits for the answer.
+func respondingAfter(t *testing.T, meanwhile func(), response string, args ...string) (code int, output string) {
+	t.Helper()
 	keyboard, tty := terminal(t)
 	out, ended := &testkit.Log{}, make(chan int, 1)
 	go func() { ended <- run(t.Context(), args, program{stdin: tty, stdout: out, stderr: out}, func() {}) }()
 	testkit.Until(t, "the prompt", func() bool { return strings.Contains(out.String(), "Continue?") })
+	meanwhile()
 	fmt.Fprintln(keyboard, response)
 	select {
 	case code = <-ended:
@@ -161,6 +168,28 @@ func TestAFirstPullAsksBeforeItPrunes(t *testing.T) {
 	fmt.Fprintln(keyboard, "no") // a later pull does not ask
 	require.Zero(t, run(t.Context(), p.args("pull", "--prune"),
 		program{stdin: tty, stdout: io.Discard, stderr: io.Discard}, func() {}))
+}
+
+func TestApplyOfAPullKeepsAWriteDuringItsPrompt(t *testing.T) {
+	t.Parallel()
+	p := newPullTest(t)
+	p.put(files{"mine": "1", "theirs": "1", "old": "1"})
+	p.kv("pull", 0)
+	apply := func(code int, meanwhile files) {
+		got, out := respondingAfter(t, func() { p.put(meanwhile) }, "yes", p.args("apply", "--prune")...)
+		require.Equal(t, code, got, out)
+	}
+	p.edit(files{"mine": "2"})
+	apply(0, files{"theirs": "2", "new": "1"})
+	require.Equal(t, files{"mine": "2", "theirs": "2", "old": "1", "new": "1"}, p.stored("app/"))
+
+	p.remove("old")
+	apply(1, files{"newer": "1"})
+	p.kv("apply", 0, "--prune")
+	p.edit(files{"mine": "3"})
+	apply(1, files{"mine": "bob"})
+	p.kv("apply", 1, "--prune")
+	require.Equal(t, files{"mine": "bob", "theirs": "2", "new": "1", "newer": "1"}, p.stored("app/"))
 }
 
 // Without a management token the cluster can only be managed again from a stopped node.

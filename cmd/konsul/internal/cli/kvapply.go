@@ -242,7 +242,7 @@ func (a *applyCommand) write(
 	o := a.options
 	o.From = client.Point{Index: plan.From}
 	o.Cluster = plan.Cluster
-	result, err := c.Changes().Apply(cmd.Context(), o)
+	result, err := a.send(cmd, c, o, plan)
 	if mayHaveWritten(err) {
 		return result, unfinished("kv apply", err, "--keep-after "+number(plan.From))
 	}

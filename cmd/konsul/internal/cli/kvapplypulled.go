@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -25,6 +26,10 @@ const maxMergeNamed = 10
 type pulledSource struct {
 	pulled    *kvsource.Pulled // nil for any other source
 	overwrite bool
+	// edited has the items that a merge changes; nil without a merge.
+	edited map[string][]byte
+	// deletes is set if the merge also removes keys.
+	deletes bool
 }
 
 func (p *pulledSource) registerPulled(cmd *cobra.Command) {
@@ -88,12 +93,31 @@ func (a *applyCommand) executeEdits(cmd *cobra.Command, c *client.Client, state 
 		fmt.Fprintln(cmd.ErrOrStderr(), "keys that differ from the last pull, and are kept:",
 			someKeys(m.Newer[:min(len(m.Newer), maxMergeNamed)], uint64(len(m.Newer))))
 	}
-	o.Items, o.TTLs = m.Items, m.TTLs
+	o.Items, o.TTLs, a.edited = m.Items, m.TTLs, m.Edited
+	a.deletes = o.Prune && m.Removes
 	o.From, o.Cluster = client.Point{Index: state.Index}, state.Cluster
 	if err := a.execute(cmd, c); err != nil {
 		return err
 	}
 	return conflict
+}
+
+// send carries out a plan. Of a merge it sends only the edits, so that a write of another key, as
+// during the prompt, is no conflict. A deletion needs all items, because it is a missing one.
+func (p *pulledSource) send(
+	cmd *cobra.Command, c *client.Client, o client.ApplyOptions, plan client.ApplyResult,
+) (client.ApplyResult, error) {
+	if len(p.edited) == 0 || p.deletes {
+		return c.Changes().Apply(cmd.Context(), o)
+	}
+	o.Items, o.TTLs, o.Prune = p.edited, maps.Clone(o.TTLs), false
+	maps.DeleteFunc(o.TTLs, func(key string, _ time.Duration) bool {
+		_, isEdited := p.edited[key]
+		return !isEdited
+	})
+	result, err := c.Changes().Apply(cmd.Context(), o)
+	result.Unchanged, result.Extra, result.ExtraKeys = plan.Unchanged, plan.Extra, plan.ExtraKeys
+	return result, err
 }
 
 // conflictError names the keys and their last changes. It returns nil if there are none.

@@ -25,6 +25,9 @@ type Merge struct {
 	// Items and TTLs describe all keys, so an apply to that state changes only the edited ones.
 	Items map[string][]byte
 	TTLs  map[string]time.Duration
+	// Edited has the items that differ from that state. Removes reports that Items lacks keys of it.
+	Edited  map[string][]byte
+	Removes bool
 	// Conflicts are the keys that both sides have changed in different ways. They stay as stored.
 	Conflicts []string
 	// Newer are the keys that have changed while their files have not. Both lists are sorted.
@@ -61,7 +64,7 @@ func StoredHash(stored map[string]client.Entry, key string) kvdir.Hash {
 // Merge combines the files with all keys that are stored below the prefix of the pull. If the base
 // is unknown, every difference is a conflict.
 func (p *Pulled) Merge(prefix string, files map[string][]byte, stored map[string]client.Entry, prune bool) Merge {
-	m := Merge{Items: map[string][]byte{}, TTLs: map[string]time.Duration{}}
+	m := Merge{Items: map[string][]byte{}, TTLs: map[string]time.Duration{}, Edited: map[string][]byte{}}
 	edits := p.Edits(prefix, files, prune)
 	names := map[string]kvdir.Hash{}
 	maps.Copy(names, p.Base)
@@ -85,8 +88,9 @@ func (p *Pulled) Merge(prefix string, files map[string][]byte, stored map[string
 		case !hasFile:
 			delete(m.Items, key)
 			delete(m.TTLs, key)
+			m.Removes = true
 		case isEdited:
-			m.Items[key] = content
+			m.Items[key], m.Edited[key] = content, content
 			if left := stored[key].ExpiresIn; left > 0 {
 				m.TTLs[key] = max(left, minTTL)
 			}
