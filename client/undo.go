@@ -20,8 +20,8 @@ type UndoOptions struct {
 	// longer in the history.
 	Partial bool
 	// Merge reverts only the lines of the change in a text that was edited again, as git revert
-	// does. The key remains a conflict if the edits overlap, or if it is named *.json, *.yaml or
-	// *.yml and the result does not parse.
+	// does. The key remains a conflict if the edits overlap, or if it has JSON or YAML and the
+	// result does not parse.
 	Merge bool
 	// MergeAt is the index of the state whose values are merged; 0 = the newest. Copy it and
 	// Cluster from a dry run to store exactly its preview. A key that changed since is a conflict.

@@ -30,8 +30,8 @@ func kvUndo(f *kvFlags) *cobra.Command {
 			"about 1 MiB, which needs several transactions. With --dry-run, a changed or\n" +
 			"locked key is named, but the command exits with 0.\n\n" +
 			"With --merge, a text that was edited again loses only the lines of this change,\n" +
-			"as with git revert. The key is kept if the edits overlap, or if it is named\n" +
-			"*.json, *.yaml or *.yml and the result does not parse. The preview shows the\n" +
+			"as with git revert. The key is kept if the edits overlap, or if it has\n" +
+			"JSON or YAML and the result does not parse. The preview shows the\n" +
 			"lines only on a terminal or with --show-stored, because they may be secrets.\n\n" +
 			"The result counts a key as restored if the change had deleted it, and as\n" +
 			"reverted if the change had updated it. The undo is a new change, and the last\n" +
