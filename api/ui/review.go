@@ -23,8 +23,8 @@ func (d draft) Digest() string {
 	return hex.EncodeToString(sum.Sum(nil))
 }
 
-// checkSyntax checks a value as an edit of the stored one. The form can ask for JSON as well, unless
-// the key's ending names the language.
+// checkSyntax checks a value as an edit of the stored one. The form can ask for JSON as well,
+// unless the key's ending names the language.
 func checkSyntax(c *call, key string, value []byte) (*syntax.Problem, error) {
 	if syntax.Of(key) == "" && c.get("format") == "json" {
 		if problem := syntax.JSON.Check(c.Context(), value); problem != nil {

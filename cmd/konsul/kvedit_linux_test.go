@@ -318,7 +318,8 @@ func TestAnEditIsKeptIfTheNodeRefusesTheWrite(t *testing.T) {
 		var query atomic.Pointer[string]
 		node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Content-Type", "application/json")
-			if r = postmethod.Decode(r); r.Method == http.MethodGet {
+			r = postmethod.Decode(r)
+			if r.Method == http.MethodGet {
 				left := "0s" // the key is about to expire
 				if reads.Add(1) == 1 {
 					left = "1h"

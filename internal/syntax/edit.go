@@ -36,7 +36,7 @@ func (e Edit) Check(ctx context.Context) *Problem {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	language := e.candidate()
-	wasDocument := isJSONDocument(e.Old) || language == YAML && e.wasYAMLDocument(ctx)
+	wasDocument := isJSONDocument(e.Old) || (language == YAML && e.wasYAMLDocument(ctx))
 	switch {
 	case language == YAML && ctx.Err() != nil:
 		return &Problem{YAML, 0, tooLong}

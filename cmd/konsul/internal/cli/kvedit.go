@@ -152,7 +152,7 @@ func (e *editCommand) write(ctx context.Context) (uint64, error) {
 		}
 		e.stored = now
 		var conflict error
-		if !bytes.Equal(base.Value, now.Value) || base.ModifyIndex != 0 && now.ModifyIndex == 0 {
+		if !bytes.Equal(base.Value, now.Value) || (base.ModifyIndex != 0 && now.ModifyIndex == 0) {
 			confirmed = false
 			conflict = e.merge(base)
 		}
