@@ -45,6 +45,12 @@ func TestApplyRefusesFilesThatDoNotParse(t *testing.T) {
 	}
 	exitsWithInput(t, "c.json: '{'", "kv apply --prefix app -", 2, "app/c.json")
 	exits(t, apply+" --no-verify", 0, "3 keys created")
+
+	// Without an ending, the stored value tells the language.
+	const spring = "kv apply --prefix config - --keys-only"
+	exitsWithInput(t, `data: "port: 80"`, spring, 0, "1 key created")
+	exitsWithInput(t, `data: "port: [80"`, spring, 2, `"config/data"`)
+	exitsWithInput(t, `data: "port: [80"`, spring+" --no-verify", 0, "1 updated")
 }
 
 func TestALockedKeyPreventsAnApplyAndAnUndo(t *testing.T) {

@@ -110,7 +110,7 @@ func TestApplyExplainsABackupThatIsTooLargeOnlyAsJSON(t *testing.T) {
 		require.NoError(t, err)
 	}
 	exits(t, "backup save a.snap", 0, "")
-	exits(t, "kv apply --prefix app a.snap", 2, "apply longer prefixes")
+	exits(t, "kv apply --prefix app a.snap", 2, "too large")
 }
 
 func TestApplyReadsBackupsAsARestoreDoes(t *testing.T) {

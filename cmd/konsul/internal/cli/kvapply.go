@@ -1,20 +1,15 @@
 package cli
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
-	"maps"
-	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/cmd/konsul/internal/kvsource"
-	"github.com/neogan74/konsul/internal/syntax"
 )
 
 // applyCommand is one run of `konsul kv apply`.
@@ -57,7 +52,8 @@ func kvApply(f *kvFlags, node LocalNode) *cobra.Command {
 			"most 8 MiB as JSON. If it is invalid, nothing is written and the exit status\n" +
 			"is 2.\n\n" +
 			"A source is also invalid if the value of a .json, .yaml or .yml key\n" +
-			"does not parse. --no-verify skips this check.\n\n" +
+			"does not parse, or if it would replace a stored YAML or JSON document by a\n" +
+			"value that is none. --no-verify skips these checks.\n\n" +
 			"A file from `konsul export` or `consul kv export` keeps the names of its keys,\n" +
 			"which must all be below PREFIX. It must not have flags, TTLs, services, nodes\n" +
 			"or keys that are not UTF-8.\n\n" +
@@ -103,7 +99,7 @@ func kvApply(f *kvFlags, node LocalNode) *cobra.Command {
 		"print the stored values even if the output is not a terminal")
 	cmd.Flags().BoolVar(&a.numberedLists, "numbered-lists", false,
 		"give each element of a list its own key, as Traefik expects")
-	cmd.Flags().BoolVar(&a.noVerify, "no-verify", false, "accept .json, .yaml and .yml keys that do not parse")
+	cmd.Flags().BoolVar(&a.noVerify, "no-verify", false, "accept JSON and YAML values that do not parse")
 	cmd.Flags().BoolVar(&a.yes, "yes", false, "skip the confirmation prompt")
 	a.registerPulled(cmd)
 	a.registerBackup(cmd)
@@ -117,10 +113,7 @@ func (a *applyCommand) readSource(cmd *cobra.Command, paths []string) error {
 		return &ExitError{Code: exitUsage, Err: exit.Err}
 	}
 	if err != nil {
-		return &ExitError{
-			Code: exitUsage,
-			Err:  &explained{text: "kv apply: " + escapeControls(err.Error()), cause: err},
-		}
+		return invalidSource(err)
 	}
 	a.options.Items = keys.Items
 	a.options.Flags = keys.Flags
@@ -128,6 +121,11 @@ func (a *applyCommand) readSource(cmd *cobra.Command, paths []string) error {
 	a.omitted = keys.Omitted
 	a.pulled = keys.Pulled
 	return nil
+}
+
+// invalidSource keeps the lines of err, which explain would join.
+func invalidSource(err error) error {
+	return &ExitError{Code: exitUsage, Err: &explained{text: "kv apply: " + escapeControls(err.Error()), cause: err}}
 }
 
 func (a *applyCommand) readKeys(cmd *cobra.Command, paths []string) (kvsource.Keys, error) {
@@ -139,86 +137,61 @@ func (a *applyCommand) readKeys(cmd *cobra.Command, paths []string) (kvsource.Ke
 		NumberedLists: a.numberedLists,
 	})
 	if err == nil && !a.noVerify {
-		err = checkSyntax(cmd.Context(), keys.Items)
+		err = checkItems(cmd.Context(), keys.Items)
 	}
 	return keys, err
 }
 
-// checkSyntax returns an error with a line for each of the first keys that do not parse.
-func checkSyntax(ctx context.Context, items map[string][]byte) error {
-	const maxNamed = 100
-	var lines []string
-	for _, key := range slices.Sorted(maps.Keys(items)) {
-		if len(lines) == maxNamed {
-			lines = append(lines, "the remaining keys are not checked")
-			break
-		}
-		problem := syntax.Of(key).Check(ctx, items[key])
-		if problem != nil {
-			lines = append(lines, fmt.Sprintf("%q %s", key, problem))
-		}
-	}
-	if len(lines) == 0 {
-		return nil
-	}
-	lines = append(lines, "nothing is written; correct the source, or add --no-verify to accept it as it is")
-	return errors.New(strings.Join(lines, "\n"))
-}
-
+// execute shows the plan, asks, writes and reports.
 func (a *applyCommand) execute(cmd *cobra.Command, c *client.Client) error {
-	plan, err := a.plan(cmd, c)
-	if err != nil {
-		return err
-	}
-	if plan.Withheld > 0 && !a.options.DryRun {
-		return a.report(cmd, plan) // the differences would look as if they were written
-	}
-	writes := !a.options.DryRun && plan.Transactions > 0
-	asks := writes && !a.yes && interactive(cmd)
-	if !a.json {
-		err = printPlan(cmd.OutOrStdout(), plan, a.hidesStored(cmd))
-	} else if asks {
-		err = printPlan(cmd.ErrOrStderr(), plan, a.hidesStored(cmd))
-	}
-	if err != nil {
-		return err
-	}
-	if !writes {
-		return a.report(cmd, plan)
-	}
-	if asks || (plan.Transactions > 1 && !a.json) {
-		fmt.Fprintln(cmd.ErrOrStderr(), a.describe(plan, true))
-	}
-	if asks {
-		if err := Confirm(cmd, cmd.ErrOrStderr()); err != nil {
-			return err
-		}
-	}
-	result, err := a.write(cmd, c, plan)
-	if err != nil {
-		return err
-	}
-	result.Differences = plan.Differences
-	return a.report(cmd, result)
+	o := a.options
+	var plan client.ApplyResult
+	return writeFlow[client.ApplyResult]{
+		name: "kv apply", dryRun: o.DryRun, yes: a.yes, alwaysPlans: true,
+		send: func(dryRun bool) (client.ApplyResult, error) {
+			o.DryRun = dryRun
+			if dryRun {
+				return c.Changes().Apply(cmd.Context(), o)
+			}
+			result, err := a.send(cmd, c, o, plan)
+			result.Differences = plan.Differences
+			return result, err
+		},
+		review: func(r client.ApplyResult, asks bool) (string, error) {
+			plan, o.From, o.Cluster = r, client.Point{Index: r.From}, r.Cluster
+			return a.review(cmd, plan, asks)
+		},
+		resume: func(client.ApplyResult) (string, bool) { return "--keep-after " + number(plan.From), true },
+		report: func(r client.ApplyResult) error { return a.report(cmd, r) },
+	}.run(cmd)
 }
 
-// plan makes a dry run, and removes the values if the output must have none.
-func (a *applyCommand) plan(cmd *cobra.Command, c *client.Client) (client.ApplyResult, error) {
-	o := a.options
-	o.DryRun = true
-	plan, err := c.Changes().Apply(cmd.Context(), o)
-	// ReadBackup cannot know the size of the keys as JSON.
-	if a.fromBackup && errors.Is(err, client.ErrTooLarge) {
-		text := fmt.Sprintf("kv apply: the backup has too much data below %q (%s); "+
-			"apply longer prefixes one by one, or see docs/guides/undo.md",
-			o.Prefix, Reason(err))
-		return plan, &ExitError{Code: exitUsage, Err: &explained{text: text, cause: err}}
+// review checks and prints the differences of a plan; see writeFlow. It removes their values if the
+// output must have none.
+func (a *applyCommand) review(cmd *cobra.Command, plan client.ApplyResult, asks bool) (question string, err error) {
+	if err := a.checkEdits(cmd.Context(), plan.Differences); err != nil {
+		return "", err
 	}
 	// The values of a backup were stored, so they may be secrets too.
 	if a.keysOnly || (a.fromBackup && a.hidesStored(cmd)) {
 		hideValues(plan.Differences)
 	}
-	return plan, err
+	if plan.Withheld > 0 && !a.options.DryRun {
+		return "", nil // the differences would look as if they were written
+	}
+	if plan.Transactions > 0 {
+		question = a.describe(plan, true)
+	}
+	switch {
+	case !a.json:
+		err = printPlan(cmd.OutOrStdout(), plan, a.hidesStored(cmd))
+	case asks && question != "":
+		err = printPlan(cmd.ErrOrStderr(), plan, a.hidesStored(cmd))
+	}
+	if plan.Transactions > 1 && !asks && !a.json && !a.options.DryRun {
+		fmt.Fprintln(cmd.ErrOrStderr(), question)
+	}
+	return question, err
 }
 
 // hidesStored reports whether the output must omit stored values, because it may go to a log.
@@ -232,21 +205,6 @@ func printPlan(w io.Writer, plan client.ApplyResult, hidesStored bool) error {
 		fmt.Fprintf(w, "the difference is too large: only %d of its %d keys are shown\n", shown, all)
 	}
 	return printDifferences(w, plan.Differences, hidesStored)
-}
-
-// write applies a plan. Its errors say how to continue, even after an interrupt.
-func (a *applyCommand) write(
-	cmd *cobra.Command, c *client.Client, plan client.ApplyResult,
-) (client.ApplyResult, error) {
-	defer interruptible(cmd)()
-	o := a.options
-	o.From = client.Point{Index: plan.From}
-	o.Cluster = plan.Cluster
-	result, err := a.send(cmd, c, o, plan)
-	if mayHaveWritten(err) {
-		return result, unfinished("kv apply", err, "--keep-after "+number(plan.From))
-	}
-	return result, err
 }
 
 // report prints the result, and returns an error unless the keys are equal to the source.

@@ -50,43 +50,36 @@ func kvRollback(f *kvFlags) *cobra.Command {
 }
 
 func (f *kvFlags) runRollback(cmd *cobra.Command, c *client.Client, o client.RollbackOptions, yes bool) error {
-	if !o.DryRun && !yes && interactive(cmd) {
-		preview := o
-		preview.DryRun = true
-		plan, err := rollback(cmd, c, preview)
-		if err != nil {
-			return err
-		}
-		if !changesKeys(plan) {
-			return f.reportRollback(cmd, o, plan)
-		}
-		fmt.Fprintln(cmd.ErrOrStderr(), describeRollback(cmd, preview, plan))
-		if err := Confirm(cmd, cmd.ErrOrStderr()); err != nil {
-			return err
-		}
-		o.Cluster = plan.Cluster
-		o.From = client.Point{Index: plan.From}
-		o.To = client.Point{Index: plan.To}
-	}
-	result, err := rollback(cmd, c, o)
-	if err != nil {
-		return err
-	}
-	return f.reportRollback(cmd, o, result)
+	return writeFlow[client.RollbackResult]{
+		name: "kv rollback", dryRun: o.DryRun, yes: yes,
+		send: func(dryRun bool) (client.RollbackResult, error) { return rollback(cmd, c, o, dryRun) },
+		review: func(plan client.RollbackResult, _ bool) (string, error) {
+			if !changesKeys(plan) {
+				return "", nil
+			}
+			preview := o
+			preview.DryRun = true
+			o.Cluster, o.From, o.To = plan.Cluster, client.Point{Index: plan.From}, client.Point{Index: plan.To}
+			return describeRollback(cmd, preview, plan), nil
+		},
+		resume: func(r client.RollbackResult) (string, bool) {
+			return fmt.Sprintf("--to %d --keep-after %d", r.To, r.From), r.From > 0
+		},
+		report: func(r client.RollbackResult) error { return f.reportRollback(cmd, o, r) },
+	}.run(cmd)
 }
 
-// rollback calls the node. Its errors say how to continue, even after an interrupt.
-func rollback(cmd *cobra.Command, c *client.Client, o client.RollbackOptions) (client.RollbackResult, error) {
-	defer interruptible(cmd)()
+// rollback calls the node.
+func rollback(
+	cmd *cobra.Command, c *client.Client, o client.RollbackOptions, dryRun bool,
+) (client.RollbackResult, error) {
+	o.DryRun = dryRun
 	line := newProgressLine(cmd.ErrOrStderr())
 	line.show("comparing with the state at %s ...", o.To)
 	defer line.clear()
 	result, err := c.Changes().Rollback(cmd.Context(), o)
-	switch failed, ok := errors.AsType[*client.Error](err); {
-	case ok && client.IsCompacted(err) && !mayHaveWritten(err):
+	if failed, ok := errors.AsType[*client.Error](err); ok && client.IsCompacted(err) && !mayHaveWritten(err) {
 		return result, &ExitError{Code: exitFailed, Err: &explained{text: describeCompacted(o, failed), cause: err}}
-	case !o.DryRun && result.From > 0 && mayHaveWritten(err):
-		return result, unfinished("kv rollback", err, fmt.Sprintf("--to %d --keep-after %d", result.To, result.From))
 	}
 	return result, err
 }

@@ -68,35 +68,31 @@ func kvUndo(f *kvFlags) *cobra.Command {
 }
 
 func (f *kvFlags) runUndo(cmd *cobra.Command, c *client.Client, o client.UndoOptions, yes, showStored bool) error {
-	if !o.DryRun && !yes && interactive(cmd) {
-		preview := o
-		preview.DryRun = true
-		plan, err := undo(cmd, c, preview)
-		if err != nil {
-			return err
-		}
-		if writesNothing(plan) {
-			plan.Merges = nil // the result of a write has no preview
-			return f.reportUndo(cmd, c, o, plan)
-		}
-		if !showStored && !isTerminal(cmd.ErrOrStderr()) {
-			hideValues(plan.Merges)
-		}
-		fmt.Fprintln(cmd.ErrOrStderr(), describeUndo(preview, plan))
-		if err := Confirm(cmd, cmd.ErrOrStderr()); err != nil {
-			return err
-		}
-		o.Cluster = plan.Cluster
-		o.MergeAt = plan.MergeAt
-	}
-	result, err := undo(cmd, c, o)
-	if err != nil {
-		return err
-	}
-	if !showStored && !isTerminal(cmd.OutOrStdout()) {
-		hideValues(result.Merges)
-	}
-	return f.reportUndo(cmd, c, o, result)
+	return writeFlow[client.RollbackResult]{
+		name: "kv undo", dryRun: o.DryRun, yes: yes,
+		send: func(dryRun bool) (client.RollbackResult, error) { return undo(cmd, c, o, dryRun) },
+		review: func(plan client.RollbackResult, _ bool) (string, error) {
+			if writesNothing(plan) {
+				return "", nil
+			}
+			if !showStored && !isTerminal(cmd.ErrOrStderr()) {
+				hideValues(plan.Merges)
+			}
+			preview := o
+			preview.DryRun = true
+			o.Cluster, o.MergeAt = plan.Cluster, plan.MergeAt
+			return describeUndo(preview, plan), nil
+		},
+		resume: func(client.RollbackResult) (string, bool) { return "", true },
+		report: func(r client.RollbackResult) error {
+			if !o.DryRun {
+				r.Merges = nil // the result of a write has no preview
+			} else if !showStored && !isTerminal(cmd.OutOrStdout()) {
+				hideValues(r.Merges)
+			}
+			return f.reportUndo(cmd, c, o, r)
+		},
+	}.run(cmd)
 }
 
 // hideValues removes the entries from differences, for an output that may go to a log.
@@ -106,17 +102,14 @@ func hideValues(all []client.Difference) {
 	}
 }
 
-// undo calls the node. Its errors say how to continue, even after an interrupt.
-func undo(cmd *cobra.Command, c *client.Client, o client.UndoOptions) (client.RollbackResult, error) {
-	defer interruptible(cmd)()
+// undo calls the node.
+func undo(cmd *cobra.Command, c *client.Client, o client.UndoOptions, dryRun bool) (client.RollbackResult, error) {
+	o.DryRun = dryRun
 	line := newProgressLine(cmd.ErrOrStderr())
 	line.show("working on change %d ...", o.Index)
 	defer line.clear()
 	result, err := c.Changes().Undo(cmd.Context(), o)
-	switch failed, ok := errors.AsType[*client.Error](err); {
-	case !o.DryRun && mayHaveWritten(err):
-		return result, unfinished("kv undo", err, "")
-	case ok && client.IsCompacted(err):
+	if failed, ok := errors.AsType[*client.Error](err); ok && client.IsCompacted(err) && !mayHaveWritten(err) {
 		text := fmt.Sprintf("kv undo: the history of %s lacks old values of change %d; "+
 			"unless a restore or a drop has removed them, another node may have them", failed.Address, o.Index)
 		if !o.Partial && len(o.Keys) == 0 {
