@@ -34,8 +34,9 @@ type entryTx struct {
 	// message and undoes are those of the entry's transaction, for its annotation.
 	message string
 	undoes  uint64
-	// independent is as in record.Annotation.
-	independent bool
+	// change, more and independent are as in record.Annotation.
+	change            uint64
+	more, independent bool
 	// droppedAt is the index of the entry if it drops the history, for its annotation.
 	droppedAt uint64
 	// deleted are the keys and prefixes that the entry has deleted so far.
@@ -98,7 +99,7 @@ func (tx *entryTx) Rollback() {
 	tx.deleted = tx.deleted[:tx.savedDeletions]
 	tx.message = ""
 	tx.undoes = 0
-	tx.independent = false
+	tx.change, tx.more, tx.independent = 0, false, false
 }
 
 // end stores the entry's deletions, all in one write, and its annotation.
@@ -106,7 +107,7 @@ func (tx *entryTx) end() error {
 	annotation := &record.Annotation{
 		Time: tx.stamp.Wall, ClusterTime: tx.stamp.Cluster,
 		Message: tx.message, Undoes: tx.undoes, DroppedAt: tx.droppedAt,
-		Independent: tx.independent,
+		Independent: tx.independent, Change: tx.change, More: tx.more,
 	}
 	if len(tx.deleted) == 0 {
 		// Without an author, the writes of different tokens can share an annotation.

@@ -22,6 +22,9 @@ func applyTxn(tx *entryTx, txn *command.Txn) (*command.Result, error) {
 	}
 	tx.message = cmp.Or(tx.message, txn.Message)
 	tx.undoes = cmp.Or(tx.undoes, txn.Undoes)
+	if txn.IsPart() {
+		tx.change, tx.more = cmp.Or(txn.Change, tx.Index()), txn.More
+	}
 	guards, ops := txn.Compare, txn.Then
 	if !holds {
 		guards, ops = nil, txn.Else

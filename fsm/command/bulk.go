@@ -28,8 +28,8 @@ func ValidateBulkPart(part *Txn) error {
 	if err := part.validate(); err != nil {
 		return err
 	}
-	if part.Message != "" || part.Undoes != 0 { // an entry has one annotation
-		return &InvalidError{Field: "message or undoes", Problem: "needs an entry of its own"}
+	if part.Message != "" || part.Undoes != 0 || part.IsPart() { // an entry has one annotation
+		return &InvalidError{Field: "message, undoes or change", Problem: "needs an entry of its own"}
 	}
 	if slices.ContainsFunc(part.Then, needsOwnEntry) || slices.ContainsFunc(part.Else, needsOwnEntry) {
 		return &InvalidError{Field: "kind", Problem: "must be set, delete or add"}

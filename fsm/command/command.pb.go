@@ -1055,7 +1055,11 @@ type Txn struct {
 	Message string `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`
 	// undoes is the index of the change that the transaction reverts; 0 = none. It is stored like
 	// message.
-	Undoes        uint64 `protobuf:"varint,5,opt,name=undoes,proto3" json:"undoes,omitempty"`
+	Undoes uint64 `protobuf:"varint,5,opt,name=undoes,proto3" json:"undoes,omitempty"`
+	// change and more make the transaction a part of a large change. change is the index of the first
+	// part, and is 0 in that part itself. more is set in every part but the last, which may be empty.
+	Change        uint64 `protobuf:"varint,6,opt,name=change,proto3" json:"change,omitempty"`
+	More          bool   `protobuf:"varint,7,opt,name=more,proto3" json:"more,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1123,6 +1127,20 @@ func (x *Txn) GetUndoes() uint64 {
 		return x.Undoes
 	}
 	return 0
+}
+
+func (x *Txn) GetChange() uint64 {
+	if x != nil {
+		return x.Change
+	}
+	return 0
+}
+
+func (x *Txn) GetMore() bool {
+	if x != nil {
+		return x.More
+	}
+	return false
 }
 
 // Bulk has independent transactions, each of which succeeds or fails by itself. Together they have
@@ -3288,13 +3306,15 @@ const file_fsm_command_command_proto_rawDesc = "" +
 	"\x05EQUAL\x10\x01\x12\r\n" +
 	"\tNOT_EQUAL\x10\x02\x12\b\n" +
 	"\x04LESS\x10\x03\x12\v\n" +
-	"\aGREATER\x10\x04\"\xc3\x01\n" +
+	"\aGREATER\x10\x04\"\xef\x01\n" +
 	"\x03Txn\x124\n" +
 	"\acompare\x18\x01 \x03(\v2\x1a.konsul.command.v1.CompareR\acompare\x12)\n" +
 	"\x04then\x18\x02 \x03(\v2\x15.konsul.command.v1.OpR\x04then\x12)\n" +
 	"\x04else\x18\x03 \x03(\v2\x15.konsul.command.v1.OpR\x04else\x12\x18\n" +
 	"\amessage\x18\x04 \x01(\tR\amessage\x12\x16\n" +
-	"\x06undoes\x18\x05 \x01(\x04R\x06undoes\"4\n" +
+	"\x06undoes\x18\x05 \x01(\x04R\x06undoes\x12\x16\n" +
+	"\x06change\x18\x06 \x01(\x04R\x06change\x12\x12\n" +
+	"\x04more\x18\a \x01(\bR\x04more\"4\n" +
 	"\x04Bulk\x12,\n" +
 	"\x05parts\x18\x01 \x03(\v2\x16.konsul.command.v1.TxnR\x05parts\",\n" +
 	"\vClusterInit\x12\x1d\n" +

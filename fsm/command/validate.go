@@ -77,6 +77,9 @@ func (m *Txn) validate() error {
 	return CheckMessage(m.Message)
 }
 
+// IsPart reports whether the transaction is a part of a large change.
+func (m *Txn) IsPart() bool { return m.Change != 0 || m.More }
+
 // CheckMessage returns an *InvalidError unless s can be the message of a transaction. Others read
 // it in a list of changes, where a line break or a change of direction could forge a row.
 func CheckMessage(s string) error {

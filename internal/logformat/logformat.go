@@ -33,6 +33,8 @@ var (
 		"konsul.command.v1.TokenLimit":          V7,
 		"konsul.command.v1.TokenLimit.id":       V7,
 		"konsul.command.v1.TokenLimit.ttl":      V7,
+		"konsul.command.v1.Txn.change":          V7,
+		"konsul.command.v1.Txn.more":            V7,
 	}
 )
 

@@ -61,6 +61,13 @@ func (r Range) LastMissing(f Filter) uint64 {
 	return r.lastMissing(parts, reached, f)
 }
 
+// HasGap reports whether no segment covers some position of the range. Otherwise the range has all
+// its landmarks.
+func (r Range) HasGap() bool {
+	_, reached := r.log.cover(r.from, r.to)
+	return r.from.less(reached)
+}
+
 func (r Range) lastMissing(parts []part, reached Position, f Filter) (index uint64) {
 	if r.from.less(reached) {
 		index = reached.previousIndex()

@@ -55,9 +55,9 @@ const (
 	// An Annotation has the time and the message of an entry. It stays as long as another change
 	// needs it.
 	Annotation
-	// A ClockAnnotation is the first annotation of a range with ascending times, as after a clock
-	// has jumped back. The search for a time needs it, so it always stays.
-	ClockAnnotation
+	// A Landmark is an annotation that searches need, so it always stays. It is the first one of a
+	// range with ascending times, as after a clock has jumped back, or marks a part of a change.
+	Landmark
 )
 
 func (k Kind) isNoise() bool { return k == Noise || k == Unchanged }
@@ -65,8 +65,8 @@ func (k Kind) isNoise() bool { return k == Noise || k == Unchanged }
 // IsQuiet reports whether k is neither noise nor an annotation.
 func (k Kind) IsQuiet() bool { return k == Fresh || k == Settled || k == PrefixDeleted }
 
-// IsAnnotation reports whether k is Annotation or ClockAnnotation.
-func (k Kind) IsAnnotation() bool { return k == Annotation || k == ClockAnnotation }
+// IsAnnotation reports whether k is Annotation or Landmark.
+func (k Kind) IsAnnotation() bool { return k == Annotation || k == Landmark }
 
 const (
 	// maxGroups is the number of groups above which the small ones of each author are merged. That

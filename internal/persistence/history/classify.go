@@ -71,7 +71,7 @@ func classifyOther(c *changelog.Change) {
 		var annotation record.Annotation
 		err := keys.DecodeRecord(c.After, &annotation)
 		if err == nil && annotation.SortedFrom == c.Index {
-			c.Kind = changelog.ClockAnnotation
+			c.Kind = changelog.Landmark
 		}
 	}
 }

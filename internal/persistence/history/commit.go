@@ -79,6 +79,8 @@ type changeSource struct {
 	number uint64
 	// lastAnnotation is the index of the newest annotation; 0 = not read yet.
 	lastAnnotation uint64
+	// lastKey is the index of the newest change of a user's key.
+	lastKey uint64
 }
 
 func (s *changeSource) addCommits(commits []Commit) error {
@@ -162,15 +164,20 @@ func (s *changeSource) add(w *Write) error {
 	c.Index = w.Index
 	if isUsers(c.Key) {
 		s.h.classifyKey(&c, w)
+		s.lastKey = c.Index
 	} else {
 		classifyOther(&c)
 	}
-	if c.Kind.IsAnnotation() {
-		if err := s.linkAnnotation(&c); err != nil {
-			return err
-		}
+	if !c.Kind.IsAnnotation() {
+		return s.hold(c)
 	}
-	return s.hold(c)
+	if err := s.linkAnnotation(&c); err != nil {
+		return err
+	}
+	if err := s.hold(c); err != nil || w.Annotation.GetChange() == 0 {
+		return err
+	}
+	return s.hold(markOf(c.Index, w.Annotation, s.lastKey == c.Index))
 }
 
 // linkAnnotation sets Since in the change of an annotation. Unlike a key, an annotation does not

@@ -72,8 +72,9 @@ type LogEntry struct {
 	// Message and Undoes are as in record.Annotation; zero before the history.
 	Message string
 	Undoes  uint64
-	// Independent is as in record.Annotation.
-	Independent bool
+	// Change, More and Independent are as in record.Annotation.
+	Change            uint64
+	More, Independent bool
 }
 
 // LogResult is the result of Reader.Log.
@@ -278,6 +279,8 @@ func (s *logScan) emit(p LogPosition, kv *record.KV, annotation *record.Annotati
 		Author:        annotation.GetAuthor(),
 		Message:       annotation.GetMessage(),
 		Undoes:        annotation.GetUndoes(),
+		Change:        annotation.GetChange(),
+		More:          annotation.GetMore(),
 		Independent:   annotation.GetIndependent(),
 	}
 	if kv != nil {

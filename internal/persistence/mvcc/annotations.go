@@ -18,7 +18,8 @@ import (
 // removed.
 //
 // An entry that has written only "sys:" records gets no annotation, so a heartbeat adds nothing to
-// the history. The exception is the first entry, whose annotation dates the empty state.
+// the history. The exceptions are the first entry, whose annotation dates the empty state, and the
+// parts of a large change.
 func (t *Tx) Annotate(annotation *record.Annotation) (err error) {
 	if t.u.annotation == nil {
 		t.u.annotation, err = keys.ReadAnnotation(t)
@@ -35,8 +36,8 @@ func (t *Tx) Annotate(annotation *record.Annotation) (err error) {
 	// annotation.
 	shared := last != nil && last.Time == annotation.Time && last.Author == annotation.Author &&
 		last.Message == annotation.Message && last.Undoes == annotation.Undoes &&
-		last.Independent == annotation.Independent
-	if annotation.DroppedAt == 0 && (!visible || shared) {
+		last.Independent == annotation.Independent && last.Change == 0
+	if annotation.DroppedAt == 0 && annotation.Change == 0 && (!visible || shared) {
 		return nil
 	}
 	annotation.DroppedAt = max(annotation.DroppedAt, last.GetDroppedAt())

@@ -133,6 +133,14 @@ func (v *View) Changed(ctx context.Context, o history.EntryOptions, fn func(hist
 	return v.past().Changed(ctx, o, fn)
 }
 
+// Parts returns the entries of the change that has an index; see [history.Reader.Parts].
+func (v *View) Parts(ctx context.Context, index uint64) (history.Parts, error) {
+	if v.engine == nil {
+		return history.Parts{}, ErrClosed
+	}
+	return v.past().Parts(ctx, index)
+}
+
 // Log visits the newest changes of users' keys up to the view's index; see [history.Reader.Log].
 func (v *View) Log(
 	ctx context.Context, o history.LogOptions, visit func(history.LogEntry) bool,

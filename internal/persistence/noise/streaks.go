@@ -19,7 +19,7 @@ const (
 
 // rule says when a streak becomes busy. It then stays busy until it ends.
 type rule struct {
-	// changes is how many entries it takes. In a folder, only those with a new name count.
+	// changes is how many changes it takes. In a folder, only those with a new name count.
 	changes float32
 	// perHour is how many of them count in one hour; 0 = all.
 	perHour float32
@@ -95,7 +95,7 @@ type tally struct {
 	// inHour counts the changes since the time hour.
 	hour   int64
 	inHour float32
-	// message is a hash of the last counted message, and counted the index of its entry.
+	// message is a hash of the last counted message, and counted the name of its change.
 	message uint32
 	counted uint64
 	// deletions counts the entries that have soon deleted one of the streak's keys. firstDeletion
@@ -138,7 +138,7 @@ func (d *Detector) countIn(id uint64, r rule, w write, message string, counts bo
 		t = tally{streak: streak{Series: id, From: w.index}, deadline: w.time + r.pause.Microseconds()}
 	}
 	t.extend(w)
-	if counts && w.index > t.counted {
+	if counts && w.change > t.counted {
 		t.add(r, w, uint32(hash(d.seed, []byte(message))))
 	}
 	d.counting.put(id, t)
@@ -153,7 +153,7 @@ func (t *tally) add(r rule, w write, message uint32) {
 	if t.counted > 0 && t.message != message {
 		weight = newMessageWeight
 	}
-	t.counted, t.message = w.index, message
+	t.counted, t.message = w.change, message
 	t.deadline += int64(weight * float32(r.pace.Microseconds()))
 	if between(t.hour, w.time) >= time.Hour {
 		t.hour, t.inHour = w.time, 0
@@ -176,13 +176,13 @@ func (d *Detector) countDeletion(key []byte, item, deletion write) {
 		s := d.seriesOf(key, item)
 		for _, id := range s.folders() {
 			t, found := d.counting.get(id)
-			if !found || t.lastDeletion >= deletion.index {
+			if !found || t.lastDeletion >= deletion.change {
 				continue
 			}
 			t.deletions++
 			t.deadline += queueRule.pace.Microseconds()
 			t.firstDeletion = cmp.Or(t.firstDeletion, deletion.index)
-			t.lastDeletion = deletion.index
+			t.lastDeletion = deletion.change
 			d.counting.put(id, t)
 			isQueue := item.author == deletion.author || t.To > t.firstDeletion
 			if isQueue && min(t.changes, t.deletions) >= queueRule.changes {

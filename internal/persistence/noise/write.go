@@ -2,6 +2,7 @@ package noise
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 
 	"github.com/cespare/xxhash/v2"
@@ -17,6 +18,8 @@ type write struct {
 	traits traits
 	// cut is how many bytes the key is longer than the prefix that the write has deleted.
 	cut uint16
+	// change is what counts once: the name of a large change, or else index. It is not stored.
+	change uint64
 }
 
 // traits separate the unlike writes of one author in one folder. So a queue, which creates and
@@ -52,7 +55,7 @@ func (c Change) write(replaced write) write {
 	if c.After != nil {
 		w = writeOf(c.After)
 	}
-	w.index = c.Index
+	w.index, w.change = c.Index, cmp.Or(c.Annotation.GetChange(), c.Index)
 	if c.DeletedPrefix != nil { // all its keys count as one
 		w.traits = deletes | deletesPrefix
 		w.cut = uint16(len(c.Key) - len(c.DeletedPrefix))

@@ -341,7 +341,11 @@ type Annotation struct {
 	Undoes uint64 `protobuf:"varint,7,opt,name=undoes,proto3" json:"undoes,omitempty"`
 	// independent is set if several transactions of the entry have changed keys. They share the
 	// entry only for speed, so an undo must not treat them as one change.
-	Independent   bool `protobuf:"varint,8,opt,name=independent,proto3" json:"independent,omitempty"`
+	Independent bool `protobuf:"varint,8,opt,name=independent,proto3" json:"independent,omitempty"`
+	// change names the large change of which the entry is a part, by the index of its first part;
+	// 0 = none. more is set unless the entry is the last part.
+	Change        uint64 `protobuf:"varint,9,opt,name=change,proto3" json:"change,omitempty"`
+	More          bool   `protobuf:"varint,10,opt,name=more,proto3" json:"more,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -428,6 +432,20 @@ func (x *Annotation) GetUndoes() uint64 {
 func (x *Annotation) GetIndependent() bool {
 	if x != nil {
 		return x.Independent
+	}
+	return false
+}
+
+func (x *Annotation) GetChange() uint64 {
+	if x != nil {
+		return x.Change
+	}
+	return 0
+}
+
+func (x *Annotation) GetMore() bool {
+	if x != nil {
+		return x.More
 	}
 	return false
 }
@@ -3139,7 +3157,7 @@ const file_internal_persistence_record_record_proto_rawDesc = "" +
 	"lock_count\x18\b \x01(\x04R\tlockCount\x12\x12\n" +
 	"\x04time\x18\t \x01(\x03R\x04time\x12\x16\n" +
 	"\x06author\x18\n" +
-	" \x01(\tR\x06author\"\xef\x01\n" +
+	" \x01(\tR\x06author\"\x9b\x02\n" +
 	"\n" +
 	"Annotation\x12\x12\n" +
 	"\x04time\x18\x01 \x01(\x03R\x04time\x12\x16\n" +
@@ -3151,7 +3169,10 @@ const file_internal_persistence_record_record_proto_rawDesc = "" +
 	"\n" +
 	"dropped_at\x18\x06 \x01(\x04R\tdroppedAt\x12\x16\n" +
 	"\x06undoes\x18\a \x01(\x04R\x06undoes\x12 \n" +
-	"\vindependent\x18\b \x01(\bR\vindependent\"F\n" +
+	"\vindependent\x18\b \x01(\bR\vindependent\x12\x16\n" +
+	"\x06change\x18\t \x01(\x04R\x06change\x12\x12\n" +
+	"\x04more\x18\n" +
+	" \x01(\bR\x04more\"F\n" +
 	"\aDropped\x12;\n" +
 	"\bprefixes\x18\x01 \x03(\v2\x1f.konsul.record.v1.DroppedPrefixR\bprefixes\"=\n" +
 	"\rDroppedPrefix\x12\x16\n" +
