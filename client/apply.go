@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"encoding/base64"
 	"errors"
@@ -62,7 +63,7 @@ type ApplyResult struct {
 	// Author is that of the call's own writes. A key with another one was changed by someone else.
 	Author string
 	// Withheld is the number of other keys that are not written because of skipped keys or
-	// conflicts. It is 0 with Partial, or with more than one transaction.
+	// conflicts. It is 0 with Partial.
 	Withheld uint64
 	// Differences has the writes of a dry run, up to 20,000 keys or 8 MiB of keys and old values.
 	Differences []Difference
@@ -72,8 +73,9 @@ type ApplyResult struct {
 // flags and removes TTLs. It does not write equal keys. It needs write permission for the whole
 // prefix.
 //
-// If the differences fit into one transaction (1,024 keys in about 1 MiB), Apply writes all or none
-// of them. Check Skipped and Conflicts in the result, because they are not errors.
+// If a key is a conflict or locked, it writes nothing, and the result comes with ErrWithheld. Check
+// Skipped and Conflicts after a success too: with Partial, and for a key that changes while a large
+// apply is being written.
 //
 // Invalid options change nothing. After another error keys may be written, the result has only
 // From, and the call may be repeated with it.
@@ -100,7 +102,8 @@ func (c Changes) Apply(ctx context.Context, o ApplyOptions) (ApplyResult, error)
 		Keys         []Difference `json:"keys"`
 		ConflictKeys []Difference `json:"conflict_keys"`
 	}
-	if err := c.client.call(ctx, req, &resp); err != nil {
+	err = c.client.call(ctx, req, &resp)
+	if err != nil && !errors.Is(err, ErrWithheld) {
 		if !o.DryRun {
 			apicall.MarkPartlyApplied(err)
 		}
@@ -118,7 +121,7 @@ func (c Changes) Apply(ctx context.Context, o ApplyOptions) (ApplyResult, error)
 		Extra: resp.Extra, Skipped: resp.Skipped, Conflicts: resp.Conflicts, Withheld: resp.Withheld,
 		ExtraKeys: extra, SkippedKeys: skipped, ConflictKeys: resp.ConflictKeys,
 		Keys: resp.Keys, Author: resp.Author, Differences: resp.Differences,
-	}, errors.Join(extraErr, skippedErr)
+	}, cmp.Or(extraErr, skippedErr, err)
 }
 
 func (o *ApplyOptions) document() (*wire.ApplyItems[textValue], error) {

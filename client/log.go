@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"strconv"
@@ -17,13 +18,15 @@ type LogOptions struct {
 	Key string
 	// Author selects the changes by this name, whether it is verified or not; empty = all.
 	Author string
+	// Change selects the change that has this index, with all its parts; 0 = all changes.
+	Change uint64
 	// Since omits the changes up to this point, which may be before the history; zero = none.
 	Since Point
 	// After is the Next of the previous page. An index in decimal continues after all its changes.
 	After string
 	// Limit is the most changes on the page; 0 = the server's default (100), at most 1,000.
 	Limit int
-	// Group makes Limit count indexes, and returns only the first five keys of each.
+	// Group makes Limit count changes, and returns only the first five keys of each.
 	Group bool
 	// Condense hides noise, the repeated writes of programs; see Log.Noise. It implies Group.
 	// With Prefix, Key or Author, a page still begins with the newest change that they select.
@@ -40,6 +43,11 @@ type LogEntry struct {
 	Message string `json:"message,omitempty"`
 	// Undoes is the index of the change that this one reverts; 0 = it is no undo.
 	Undoes uint64 `json:"undoes,omitempty"`
+	// Change names the large change of which Index is a part, such as an import; 0 = none.
+	Change uint64 `json:"change,omitempty"`
+	// Unfinished reports that this change was interrupted, or is still being written. It needs
+	// LogOptions.Group or LogOptions.Change.
+	Unfinished bool `json:"unfinished,omitempty"`
 	// Independent reports that independent writes share the index, such as concurrent calls of one
 	// client. Its undo needs UndoOptions.Keys.
 	Independent bool `json:"independent,omitempty"`
@@ -48,10 +56,13 @@ type LogEntry struct {
 	Key  string `json:"-"`
 	// BeforeHistory marks a key's last write before the history, which cannot be undone.
 	BeforeHistory bool `json:"before_history,omitempty"`
-	// Omitted counts the other keys of the index that LogOptions.Group has left out. It is in the
+	// Omitted counts the other keys of the change that LogOptions.Group has left out. It is in the
 	// last entry.
 	Omitted int `json:"omitted,omitempty"`
 }
+
+// Name returns the index by which people know the entry's change.
+func (e LogEntry) Name() uint64 { return cmp.Or(e.Change, e.Index) }
 
 // logFields is a LogEntry without its methods.
 type logFields LogEntry
@@ -82,6 +93,8 @@ func (e *LogEntry) UnmarshalJSON(b []byte) error {
 // Log is a page of changes: the newest index first, and the keys of one index in byte order.
 type Log struct {
 	Changes []LogEntry `json:"changes"`
+	// Parts has the ascending indexes of the entries of LogOptions.Change, unless the page is empty.
+	Parts []uint64 `json:"parts,omitempty"`
 	// Noise has the main authors and folders of what LogOptions.Condense hides, the busiest first.
 	Noise []wire.NoiseSource `json:"noise,omitempty"`
 	// OldestIndex is the index after which the node has all changes with the prefix. OldestTime is
@@ -114,6 +127,9 @@ func (c Changes) Log(ctx context.Context, o LogOptions, options ...ReadOption) (
 	}
 	if o.Author != "" {
 		req.set("author", o.Author)
+	}
+	if o.Change != 0 {
+		req.setUint("change", o.Change)
 	}
 	if o.Group {
 		req.set("group", "true")

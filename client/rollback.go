@@ -3,6 +3,7 @@ package client
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"strconv"
@@ -37,14 +38,13 @@ type RollbackResult struct {
 	From, To uint64
 	// Cluster is the id of the cluster to which the indexes belong.
 	Cluster string
-	// Indexes has the index of each written transaction, in ascending order. To revert them, undo
-	// each. They include earlier attempts with the same From and author, also in a dry run.
+	// Indexes has the index of the written change, for [Changes.Undo]; none if nothing is written.
+	// An earlier attempt with the same From and author counts too, also in a dry run. Only until a
+	// rolling upgrade is complete does a large change have several, one for each transaction.
 	Indexes []uint64
-	// FirstIndex and LastIndex are the first and the last of Indexes; 0 = none. Writes of other
-	// clients can lie between them.
+	// FirstIndex and LastIndex are those of the first and the last transaction; 0 = none. Writes of
+	// other clients can lie between them.
 	FirstIndex, LastIndex uint64
-	// CommonPrefix is the longest prefix of the written keys, if they have more than one index.
-	CommonPrefix string
 	// Restored keys were missing, Reverted keys differed, and Deleted keys did not exist at To.
 	Restored, Reverted, Deleted, Unchanged uint64
 	// Skipped keys are held by a session, were to end with one, or have expired. Conflicts are keys
@@ -63,6 +63,8 @@ type RollbackResult struct {
 	// Incomplete reports that a partial undo has omitted keys that the token may not read, or that
 	// the history has lost.
 	Incomplete bool
+	// Unfinished reports that the undone change was interrupted, or is still being written.
+	Unfinished bool
 	// Repeated reports that an undo had nothing left to write. The result then describes the
 	// earlier attempt of the same author.
 	Repeated bool
@@ -79,9 +81,10 @@ type RollbackResult struct {
 // writes. It replaces all writes since then; to revert one change, use [Changes.Undo]. It needs
 // write permission for the whole prefix, and only the context bounds its time.
 //
-// A rollback is not atomic. Check Skipped and Conflicts in the result, because they are not errors.
+// It writes the other keys if some are skipped or conflicts, so check these in the result. If there
+// are no other keys, the result comes with ErrWithheld.
 //
-// After an error keys may be written, the result has only From and To, and the call may be repeated
+// After another error keys may be written, the result has only From and To, and the call may be repeated
 // with them. ErrCompacted means that the history lacks changes of the keys after To.
 func (c Changes) Rollback(ctx context.Context, o RollbackOptions) (RollbackResult, error) {
 	if o.To.IsZero() {
@@ -126,28 +129,27 @@ func (r *request) asRewrite(cluster, message string, dryRun bool) {
 func (c Changes) sendRollback(ctx context.Context, req *request) (RollbackResult, error) {
 	var resp struct {
 		wire.RolledBack
-		Keys         []Difference    `json:"keys"`
-		ConflictKeys []Difference    `json:"conflict_keys"`
-		Merges       []Difference    `json:"merges"`
-		CommonPrefix wire.EncodedKey `json:"common_prefix"`
+		Keys         []Difference `json:"keys"`
+		ConflictKeys []Difference `json:"conflict_keys"`
+		Merges       []Difference `json:"merges"`
 	}
-	if err := c.client.call(ctx, req, &resp); err != nil {
+	err := c.client.call(ctx, req, &resp)
+	if err != nil && !errors.Is(err, ErrWithheld) {
 		if !req.Read {
 			apicall.MarkPartlyApplied(err)
 		}
 		return RollbackResult{}, err
 	}
 	skipped, skippedErr := decodeKeyObjects(resp.SkippedKeys)
-	prefix, prefixErr := resp.CommonPrefix.DecodeKey()
 	return RollbackResult{
 		Cluster: req.Meta.Cluster, From: resp.From, To: resp.To,
-		Indexes: resp.Indexes, FirstIndex: resp.FirstIndex, LastIndex: resp.LastIndex, CommonPrefix: string(prefix),
+		Indexes: resp.Indexes, FirstIndex: resp.FirstIndex, LastIndex: resp.LastIndex,
 		Restored: resp.Restored, Reverted: resp.Reverted, Deleted: resp.Deleted, Unchanged: resp.Unchanged,
 		Skipped: resp.Skipped, Conflicts: resp.Conflicts, Withheld: resp.Withheld,
 		Keys: resp.Keys, SkippedKeys: skipped, ConflictKeys: resp.ConflictKeys,
-		Incomplete: resp.Incomplete, Repeated: resp.Repeated,
+		Incomplete: resp.Incomplete, Unfinished: resp.Unfinished, Repeated: resp.Repeated,
 		MergeAt: resp.MergeAt, Merges: resp.Merges, Unparsable: resp.Unparsable,
-	}, cmp.Or(skippedErr, prefixErr)
+	}, cmp.Or(skippedErr, err)
 }
 
 // CanUndoDeletion reports whether a node's history would keep the keys with a prefix, so that

@@ -7,7 +7,7 @@ import (
 
 // UndoOptions select a change, or some of its keys.
 type UndoOptions struct {
-	// Index is that of the change.
+	// Index is that of the change, or of any of its parts.
 	Index uint64
 	// Keys are up to 1,024 exact names, which the change must have written; none = all its keys.
 	// They are required if independent writes share the index; see [LogEntry.Independent].
@@ -33,8 +33,9 @@ type UndoOptions struct {
 // Undo gives the keys of one change the values and flags that they had before it, with new, durable
 // writes. It keeps all later writes, and needs write permission only for these keys.
 //
-// It writes all keys or none, if they fit into one transaction (1,024 keys in about 1 MiB). Check
-// Skipped and Conflicts in the result, because they are not errors.
+// If a key has changed since or is locked, it writes nothing, and the result comes with ErrWithheld.
+// Check Skipped and Conflicts after a success too: with Partial, after an expiry, and for a key that
+// changes while a large undo is being written.
 //
 // ErrNotFound means that the index has not changed a named key, or none that the token may read.
 // ErrCompacted means that the history lacks the change, or a part of it. After another error keys

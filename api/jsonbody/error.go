@@ -11,6 +11,7 @@ func AppendError(dst []byte, e *apierror.Error, requestID string) []byte {
 		Text: e.Text, Code: e.Code, Session: e.Session, Field: e.Field, Removed: e.Removed, RequestID: requestID,
 		ModifyIndex: e.ModifyIndex, Limit: e.Limit, OldestIndex: e.OldestIndex, NewestIndex: e.NewestIndex, Op: e.Op,
 		Line: e.Line, Offset: e.Offset, KV: e.KV, Services: e.Services, Skipped: e.Skipped, Nodes: e.Nodes,
+		Index: e.Index,
 	}
 	if e.Wait > 0 {
 		doc.Wait = e.Wait.String()

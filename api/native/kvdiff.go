@@ -55,6 +55,9 @@ func (h kvHandlers) apply(r *api.Request) error {
 	if err != nil {
 		return err
 	}
+	if !o.DryRun && result.WroteNothing() {
+		return sendWithheld(r, result)
+	}
 	return endDifferences(r, result)
 }
 

@@ -43,6 +43,7 @@ func (h kvHandlers) changes(r *api.Request) error {
 		}
 	}
 	end := logEnd{OldestIndex: log.Oldest, Noise: log.Noise, Incomplete: log.Incomplete, Next: log.Next}
+	end.Parts = log.Parts
 	if !log.OldestTime.IsZero() {
 		end.OldestTime = wire.FormatTime(log.OldestTime)
 	}
@@ -56,6 +57,7 @@ type logEnd struct {
 	OldestTime  string             `json:"oldest_time,omitzero"`
 	Noise       []wire.NoiseSource `json:"noise,omitempty"`
 	Incomplete  bool               `json:"incomplete,omitzero"`
+	Parts       []uint64           `json:"parts,omitempty"`
 	Next        string             `json:"next,omitzero"`
 }
 
@@ -65,6 +67,7 @@ func logOptions(r *api.Request) (kv.LogOptions, error) {
 	author, _ := r.Query.Text("author")
 	after, _ := r.Query.Text("after")
 	since, sinceErr := r.Query.Point("since")
+	change, _, changeErr := r.Query.Number("change")
 	group, groupErr := r.Query.Flag("group")
 	condense, condenseErr := r.Query.Flag("condense")
 	limit, limitErr := readLimit(r, kv.DefaultLogLimit, kv.MaxLogLimit)
@@ -73,12 +76,12 @@ func logOptions(r *api.Request) (kv.LogOptions, error) {
 	}
 	o := kv.LogOptions{
 		Prefix: []byte(cmp.Or(key, prefix)), Exact: hasKey, Author: author,
-		Since: since, After: after, Limit: limit, HideNoise: condense,
+		Since: since, After: after, Limit: limit, HideNoise: condense, Change: change,
 	}
 	if group || condense {
 		o.PerIndex = kv.KeysPerChange
 	}
-	return o, cmp.Or(sinceErr, groupErr, condenseErr, limitErr, r.Query.Done())
+	return o, cmp.Or(sinceErr, changeErr, groupErr, condenseErr, limitErr, r.Query.Done())
 }
 
 // logEntry is an element of the response to GET /changes.
@@ -88,9 +91,11 @@ type logEntry struct {
 	Author  string `json:"author,omitzero"`
 	Message string `json:"message,omitzero"`
 	Undoes  uint64 `json:"undoes,omitzero"`
+	Change  uint64 `json:"change,omitzero"`
 	Kind    string `json:"kind"`
 	wire.EncodedKey
 	Independent   bool `json:"independent,omitzero"`
+	Unfinished    bool `json:"unfinished,omitzero"`
 	BeforeHistory bool `json:"before_history,omitzero"`
 	Omitted       int  `json:"omitted,omitzero"`
 }
@@ -101,6 +106,8 @@ func newLogEntry(e kv.LogEntry) *logEntry {
 		Author:        e.Author,
 		Message:       e.Message,
 		Undoes:        e.Undoes,
+		Change:        e.Change,
+		Unfinished:    e.Unfinished,
 		Kind:          e.Kind,
 		EncodedKey:    wire.KeyOf(e.Key),
 		Independent:   e.Independent,

@@ -30,6 +30,7 @@ var (
 	ErrRegistryFull      = errors.New("registry full")
 	ErrHostConflict      = errors.New("host conflict")
 	ErrCASConflict       = errors.New("cas conflict")
+	ErrWithheld          = errors.New("withheld")
 	ErrNotInteger        = errors.New("not an integer")
 	ErrOverflow          = errors.New("integer overflow")
 	ErrCompacted         = errors.New("index compacted")
@@ -79,6 +80,7 @@ var codes = map[string]struct {
 	"member_not_found":     {is(ErrNotFound), false},
 	"cas_conflict":         {is(ErrCASConflict), false},
 	"exists":               {is(ErrCASConflict), false}, // the condition was that the key does not exist
+	wire.CodeWithheld:      {is(ErrWithheld), false},
 	"not_integer":          {is(ErrNotInteger), false},
 	"overflow":             {is(ErrOverflow), false},
 	"lock_held":            {is(ErrLockHeld), false},
@@ -132,6 +134,8 @@ type Error struct {
 	NewestIndex uint64
 	// Written is how many keys an import, an apply, an undo or a rollback wrote before it failed.
 	Written uint64
+	// Index names the unfinished change that has these keys; 0 = none, or unknown.
+	Index uint64
 	// Session is the session that holds the key, for lock_held and not_holder; "" = none.
 	Session string
 	// Wait is the rest of the lock delay, for lock_delay.
@@ -146,6 +150,7 @@ type Error struct {
 	// RetryAfter is the server's Retry-After; 0 = none.
 	RetryAfter time.Duration
 
+	result        []byte // the body of withheld, which also has the call's result
 	cause         error
 	detail        error // a sentinel that is more specific than Code, or nil
 	write         bool
@@ -244,7 +249,11 @@ func DecodeError(status int, header http.Header, body []byte) *Error {
 	e.OldestTime, _ = time.Parse(time.RFC3339, b.OldestTime) // zero if it is missing
 	e.NewestIndex = orZero(b.NewestIndex)
 	e.Written = orZero(b.KV)
+	e.Index = orZero(b.Index)
 	e.Wait, _ = time.ParseDuration(b.Wait) // 0 if it is missing
+	if b.Code == wire.CodeWithheld {
+		e.result, e.isResult = body, true
+	}
 	if b.Removed {
 		e.detail = ErrRemoved
 	}

@@ -153,7 +153,7 @@ func (r *Response) conclude(req *Request) (failed *Error) {
 		failed.write = !req.Read
 	}
 	// A "not found" also has an index, from which a blocking read can continue.
-	if req.Meta != nil && (failed == nil || errors.Is(failed, ErrNotFound)) {
+	if req.Meta != nil && (failed == nil || failed.result != nil || errors.Is(failed, ErrNotFound)) {
 		*req.Meta = MetaOf(r.header)
 		req.Meta.Index = cmp.Or(r.index, req.Meta.Index)
 	}
@@ -196,6 +196,9 @@ func (c *Caller) Call(ctx context.Context, req *Request, out any) (err error) {
 		req.newProtobuf = result.NewProtobuf
 	}
 	resp, err := c.Do(ctx, req)
+	if failed, ok := errors.AsType[*Error](err); ok && failed.result != nil {
+		return cmp.Or((&Response{Status: failed.Status, Body: failed.result}).Decode(req, out), err)
+	}
 	if err != nil {
 		return err
 	}

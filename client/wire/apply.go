@@ -17,10 +17,8 @@ type ApplyItems[Item any] struct {
 // Applied is the response to POST /apply without its differences. client.ApplyResult describes the
 // fields.
 type Applied struct {
-	From         uint64       `json:"from"`
-	FirstIndex   uint64       `json:"first_index,omitzero"`
-	LastIndex    uint64       `json:"last_index,omitzero"`
-	Indexes      []uint64     `json:"indexes,omitzero"`
+	From uint64 `json:"from"`
+	Written
 	Transactions uint64       `json:"transactions"`
 	Created      uint64       `json:"created"`
 	Updated      uint64       `json:"updated"`
@@ -35,4 +33,9 @@ type Applied struct {
 	ConflictKeys []KeyChange  `json:"conflict_keys"`
 	Keys         []KeyChange  `json:"keys"`
 	Author       string       `json:"author,omitzero"`
+}
+
+// WroteNothing is as in RolledBack.
+func (a Applied) WroteNothing() bool {
+	return a.Created+a.Updated+a.Deleted == 0 && a.Conflicts+a.Skipped > 0
 }

@@ -31,6 +31,8 @@ type Error struct {
 	Skipped  *uint64 `json:"skipped,omitzero"`
 	// Nodes is set if the import has processed nodes.
 	Nodes *uint64 `json:"nodes,omitzero"`
+	// Index names the change that the request has left unfinished.
+	Index *uint64 `json:"index,omitzero"`
 
 	// Session is the session that holds the key.
 	Session string `json:"session,omitzero"`

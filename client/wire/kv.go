@@ -115,14 +115,23 @@ type KeyChange struct {
 	NotMerged string `json:"not_merged,omitzero"`
 }
 
+// Written says where the log has the writes of a request. client.RollbackResult describes the fields.
+type Written struct {
+	FirstIndex uint64   `json:"first_index,omitzero"`
+	LastIndex  uint64   `json:"last_index,omitzero"`
+	Indexes    []uint64 `json:"indexes,omitzero"`
+}
+
+// CodeWithheld is the code of a response with a result for which WroteNothing holds, unless the
+// request was a dry run.
+const CodeWithheld = "withheld"
+
 // RolledBack is the response to POST /undo and POST /rollback. client.RollbackResult describes the
 // fields.
 type RolledBack struct {
-	From         uint64       `json:"from"`
-	To           uint64       `json:"to"`
-	FirstIndex   uint64       `json:"first_index,omitzero"`
-	LastIndex    uint64       `json:"last_index,omitzero"`
-	Indexes      []uint64     `json:"indexes,omitzero"`
+	From uint64 `json:"from"`
+	To   uint64 `json:"to"`
+	Written
 	Restored     uint64       `json:"restored"`
 	Reverted     uint64       `json:"reverted"`
 	Deleted      uint64       `json:"deleted"`
@@ -133,9 +142,14 @@ type RolledBack struct {
 	SkippedKeys  []EncodedKey `json:"skipped_keys"`
 	ConflictKeys []KeyChange  `json:"conflict_keys"`
 	Keys         []KeyChange  `json:"keys"`
-	CommonPrefix *EncodedKey  `json:"common_prefix,omitzero"`
+	Unfinished   bool         `json:"unfinished,omitzero"`
 	Incomplete   bool         `json:"incomplete,omitzero"`
 	Repeated     bool         `json:"repeated,omitzero"`
 	MergeAt      uint64       `json:"merge_at,omitzero"`
 	Unparsable   uint64       `json:"unparsable,omitzero"`
+}
+
+// WroteNothing reports whether keys differ from the wanted state, and none is written.
+func (r RolledBack) WroteNothing() bool {
+	return r.Restored+r.Reverted+r.Deleted == 0 && r.Conflicts+r.Skipped > 0
 }

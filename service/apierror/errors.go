@@ -41,8 +41,8 @@ type Error struct {
 	Removed    bool          // the node is not ready because it was removed from its cluster
 
 	// wire.Error describes these details; nil = the error does not have it.
-	ModifyIndex, Limit, OldestIndex, NewestIndex, Op *uint64
-	Line, Offset, KV, Services, Skipped, Nodes       *uint64
+	ModifyIndex, Limit, OldestIndex, NewestIndex, Op  *uint64
+	Line, Offset, KV, Services, Skipped, Nodes, Index *uint64
 }
 
 func (e *Error) Error() string { return e.Text }

@@ -43,9 +43,9 @@ type ApplyOptions struct {
 }
 
 // Apply gives the keys with a prefix the values of the items. By default it keeps their flags and
-// removes their TTLs. It does not write equal or locked keys. It runs as a job. If the differences
-// fit into one transaction, it writes all or none of them. Otherwise a part may be written after an
-// error. The call may be repeated with the same index as From. Invalid options change nothing.
+// removes their TTLs. It does not write equal or locked keys. It runs as a job. Without Partial, a
+// conflict or a locked key prevents all writes. After an error the change may be unfinished, and a
+// call with the same index as From completes it. Invalid options change nothing.
 //
 // A dry run visits the first differences, up to 8 MiB of keys and old values. It needs read
 // permission for every key with the prefix; other calls need write permission.
@@ -65,20 +65,18 @@ func (k *KV) Apply(
 			return err
 		}
 		defer from.Close()
-		plan := newPlanner(j, commitOptions{from: from, allOrNothing: !o.Partial})
-		a := applier{
-			ApplyOptions: o,
-			plan:         plan,
-			visit:        visit,
-			now:          k.node.ClusterTime(),
-			states:       comparison{storedKeys{from, o.Prefix}, itemSet(o.Items)},
-		}
-		if err := a.run(); err != nil {
+		var a applier
+		err = j.plan(commitOptions{from: from, allOrNothing: !o.Partial}, func(p *planner) error {
+			states := comparison{storedKeys{from, o.Prefix}, itemSet(o.Items)}
+			a = applier{ApplyOptions: o, plan: p, visit: visit, now: k.node.ClusterTime(), states: states}
+			return a.run()
+		})
+		if err != nil {
 			return err
 		}
 		r := &j.report
 		result = wire.Applied{
-			From: from.Index(), FirstIndex: r.first, LastIndex: r.last, Indexes: r.indexes, Transactions: r.chunks,
+			From: from.Index(), Written: r.changes(), Transactions: r.chunks,
 			Created: r.created, Updated: r.updated, Deleted: r.deleted, Unchanged: r.unchanged, Withheld: r.withheld,
 			Extra: a.extra.count, ExtraKeys: a.extra.names,
 			Skipped: r.skipped.count, SkippedKeys: r.skipped.names,
@@ -153,10 +151,7 @@ func (a *applier) run() error {
 	if err := a.states.each(a.plan.ctx, nil, a.applyKey); err != nil {
 		return err
 	}
-	if err := a.findLateChanges(); err != nil {
-		return err
-	}
-	return a.plan.flush()
+	return a.findLateChanges()
 }
 
 // manages reports whether the apply determines the state of a key with the prefix.

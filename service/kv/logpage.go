@@ -2,6 +2,9 @@ package kv
 
 import (
 	"cmp"
+	"maps"
+	"math"
+	"slices"
 	"strings"
 	"time"
 
@@ -25,13 +28,29 @@ type logPage struct {
 	changes, inChange int
 	// next is the position after which the next page begins; zero until a change does not fit.
 	next history.LogPosition
+	// shown has the large changes whose row is on an earlier page.
+	shown []uint64
+	// rows has the large changes of this page, if it is grouped, and oldestRow the lowest name.
+	rows      map[uint64]largeRow
+	oldestRow uint64
+}
+
+// largeRow is a large change in a grouped log. It stands at the place of its newest part.
+type largeRow struct {
+	// last is the place of its last entry, which counts the other keys.
+	last int
+	// isFinished is set if the scan has seen the last part.
+	isFinished bool
 }
 
 // newLogPage returns an empty page. If since is not zero, the page ends before the first change
 // that is not later.
-func newLogPage(o LogOptions, since time.Time) *logPage {
+func newLogPage(o LogOptions, since time.Time, shown []uint64) *logPage {
 	o.Limit = min(cmp.Or(o.Limit, DefaultLogLimit), MaxLogLimit)
-	return &logPage{LogOptions: o, since: since, noise: noiseSummary{o.Prefix, map[sourceID]*noiseSource{}}}
+	return &logPage{
+		LogOptions: o, since: since, noise: noiseSummary{o.Prefix, map[sourceID]*noiseSource{}},
+		shown: shown, rows: map[uint64]largeRow{}, oldestRow: math.MaxUint64,
+	}
 }
 
 // logVisitor takes the next entry of a scan, and reports whether the scan continues.
@@ -39,6 +58,31 @@ type logVisitor = func(history.LogEntry) bool
 
 // logScanner runs one scan. All scans of a page read the same state.
 type logScanner func(history.LogOptions, logVisitor) (history.LogResult, error)
+
+// withinParts returns a scanner that reads only the ascending indexes, and nothing between them.
+func withinParts(indexes []uint64, scan logScanner) logScanner {
+	return func(o history.LogOptions, visit logVisitor) (result history.LogResult, err error) {
+		more := true
+		for _, index := range slices.Backward(indexes) {
+			if index <= o.Since || (o.After.Index > 0 && index > o.After.Index) {
+				continue
+			}
+			one := o
+			one.Since, one.PauseAfter = index-1, 0
+			if index != o.After.Index {
+				one.After = history.LogPosition{Index: index + 1}
+			}
+			result, err = scan(one, func(e history.LogEntry) bool {
+				more = visit(e)
+				return more
+			})
+			if err != nil || !more {
+				break
+			}
+		}
+		return result, err
+	}
+}
 
 // fill adds the changes that o selects to the empty page.
 func (p *logPage) fill(o history.LogOptions, scan logScanner) (history.LogResult, error) {
@@ -79,7 +123,7 @@ func (p *logPage) beginWithNewest(o history.LogOptions, scan logScanner) (histor
 		return result, err
 	}
 	index := p.entries[0].Index
-	quiet := newLogPage(p.LogOptions, p.since)
+	quiet := newLogPage(p.LogOptions, p.since, p.shown)
 	o.Since = index - 1
 	o.Noise = quiet.addNoise
 	if o.After.Index != index { // otherwise the page begins within this change
@@ -92,22 +136,30 @@ func (p *logPage) beginWithNewest(o history.LogOptions, scan logScanner) (histor
 	return result, err
 }
 
-// add takes the next entry of the scan, and reports whether the page needs more.
+// add takes the next entry of the scan, and reports whether the page needs more. A full page still
+// needs the older parts of its large changes, to count their keys.
 func (p *logPage) add(found history.LogEntry) bool {
 	e := logEntryOf(found)
-	if !p.since.IsZero() && !e.Time.After(p.since) {
+	isFull := p.next.Index > 0
+	if (!p.since.IsZero() && !e.Time.After(p.since)) || (isFull && e.Index < p.oldestRow) {
 		return false
 	}
 	tooLate := !p.Until.IsZero() && e.Time.After(p.Until)
-	if tooLate || !p.selectsAuthor(e.Author) {
+	if tooLate || !p.selectsAuthor(e.Author) || slices.Contains(p.shown, e.Change) {
 		return true
 	}
 	last := len(p.entries) - 1
-	beginsChange := last < 0 || p.PerIndex == 0 || e.Index != p.entries[last].Index
+	row, hasRow := p.rows[e.Change]
+	beginsChange := last < 0 || p.PerIndex == 0 || e.Name() != p.entries[last].Name()
 	switch {
+	case hasRow && (beginsChange || isFull):
+		p.entries[row.last].Omitted++
+		return true
+	case isFull:
+		return true
 	case beginsChange && (p.changes == p.Limit || p.size >= maxPage):
 		p.endBefore(e.Index)
-		return false
+		return e.Index >= p.oldestRow
 	case beginsChange:
 		p.changes++
 		p.inChange = 0
@@ -115,10 +167,40 @@ func (p *logPage) add(found history.LogEntry) bool {
 		p.entries[last].Omitted++
 		return true
 	}
+	if e.Change > 0 && p.PerIndex > 0 {
+		p.rows[e.Change] = largeRow{last: last + 1, isFinished: row.isFinished || !found.More}
+		p.oldestRow = min(p.oldestRow, e.Change)
+	}
 	p.inChange++
 	p.entries = append(p.entries, e)
 	p.size += e.size()
 	return true
+}
+
+// markUnfinished sets LogEntry.Unfinished. The page may lack a change's last part for other
+// reasons, such as a prefix, so only find can tell.
+func (p *logPage) markUnfinished(find func(change uint64) (history.Parts, error)) (err error) {
+	var parts history.Parts
+	for i, e := range p.entries {
+		row, hasRow := p.rows[e.Change]
+		if e.Change == 0 || row.isFinished || (!hasRow && p.Change == 0) {
+			continue
+		}
+		if parts.Name != e.Change {
+			parts, err = find(e.Change)
+		}
+		if err != nil {
+			return err
+		}
+		p.entries[i].Unfinished = parts.Unfinished
+	}
+	return nil
+}
+
+// shownBelow returns the large changes up to this page that have parts below an index.
+func (p *logPage) shownBelow(index uint64) []uint64 {
+	all := slices.Concat(p.shown, slices.Sorted(maps.Keys(p.rows)))
+	return slices.DeleteFunc(all, func(change uint64) bool { return change >= index })
 }
 
 // addNoise is history.LogOptions.Noise.
@@ -163,6 +245,6 @@ func logEntryOf(e history.LogEntry) LogEntry {
 	}
 	return LogEntry{
 		Index: e.Index, Time: record.WallTime(e.Time), Author: e.Author, Message: e.Message, Undoes: e.Undoes,
-		Kind: kind, Key: e.Key, BeforeHistory: e.BeforeHistory, Independent: e.Independent,
+		Kind: kind, Key: e.Key, BeforeHistory: e.BeforeHistory, Independent: e.Independent, Change: e.Change,
 	}
 }

@@ -12,14 +12,14 @@ import (
 
 func TestANameSelectsItsUnverifiedForm(t *testing.T) {
 	const stated = "alice" + wire.UnverifiedSuffix
-	p := newLogPage(LogOptions{Author: "alice"}, time.Time{})
+	p := newLogPage(LogOptions{Author: "alice"}, time.Time{}, nil)
 	for author, want := range map[string]bool{"alice": true, stated: true, "alice2": false, "": false} {
 		require.Equal(t, want, p.selectsAuthor(author), author)
 	}
 }
 
 func TestTheNoiseOfOthersKeepsNoQuietChangeOffAPage(t *testing.T) {
-	page := newLogPage(LogOptions{Author: "alice", HideNoise: true, PerIndex: KeysPerChange}, time.Time{})
+	page := newLogPage(LogOptions{Author: "alice", HideNoise: true, PerIndex: KeysPerChange}, time.Time{}, nil)
 	scan := func(o history.LogOptions, visit logVisitor) (history.LogResult, error) {
 		if o.Noise == nil { // there is too much noise to read
 			return history.LogResult{PausedAt: 900}, nil

@@ -83,15 +83,15 @@ func (v Versions) Merge() (*record.KV, error) {
 // states, so a dry run and the later request agree, even on different nodes.
 type merger struct {
 	MergeOptions
-	keys               *KV
-	plan               *planner
-	before, after, now request.View
+	keys *KV
+	plan *planner
+	now  request.View
 	// spent is the part of maxMergeBytes that earlier keys have used.
 	spent int
 }
 
 // revert is planner.revert, but merges a key that was edited again.
-func (m *merger) revert(change Difference) error {
+func (m *merger) revert(change Difference, before request.View) error {
 	key := change.Key
 	now, err := request.OptionalKV(m.now, key)
 	if err != nil {
@@ -99,7 +99,7 @@ func (m *merger) revert(change Difference) error {
 	}
 	v := Versions{Before: change.Before, After: change.After, Now: now}
 	if !v.NeedsMerge() {
-		return m.plan.revert(change, m.before)
+		return m.plan.revert(change, before)
 	}
 	if reason := v.CheckMergeable(); reason != nil {
 		return m.refuse(key, v, reason)
@@ -108,7 +108,7 @@ func (m *merger) revert(change Difference) error {
 	if err := last.readAnnotation(m.now); err != nil {
 		return err
 	}
-	if last.Undoes == m.after.Index() { // among repeated lines, a second merge could remove more
+	if last.Undoes == m.plan.commit.undoes { // among repeated lines, a second merge could remove more
 		return m.addDone(key, v)
 	}
 	m.spent += change.size() + len(now.Value)

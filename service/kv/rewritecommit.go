@@ -1,6 +1,8 @@
 package kv
 
 import (
+	"cmp"
+	"errors"
 	"time"
 
 	"github.com/neogan74/konsul/fsm/command"
@@ -24,23 +26,32 @@ import (
 //
 // The committer proposes the remaining writes again. With allOrNothing, a conflict makes it
 // withhold them instead: it reports them, and writes nothing.
+//
+// Several chunks are the parts of one change. No condition spans them, so with allOrNothing the keys
+// of all chunks are read before the first is written; see rewriteJob.plan.
 
-// historyGrace is how long the history keeps the target of a large rollback or undo after each of
-// its transactions. Its own writes could otherwise fill the history and push the target out, while
-// the user may still want to repeat or undo it.
+// errCheckFirst ends a pass that may not write its first chunk before it has seen the others.
+var errCheckFirst = errors.New("the change has several parts")
+
+// historyGrace is how long the history keeps the target of a large change, or the state before
+// it, after each of its parts. Its own writes could otherwise fill the history and push that state
+// out, while the user may still want to repeat or undo it.
 const historyGrace = 10 * time.Minute
 
 // commitOptions has what differs between the transactions of an undo, a rollback and an apply.
 type commitOptions struct {
-	// from is the state that was compared, to which the conditions of the writes refer.
+	// from is the state that was compared, to which the conditions of the writes refer. The undo of
+	// a large change sets it for each part.
 	from request.View
 	// target is the index of the state that a rollback or an undo returns to; 0 for an apply.
 	target uint64
 	// undoes is the index of the change that an undo reverts. It goes into each transaction.
 	undoes uint64
 	// allOrNothing withholds all writes if a key is a conflict or locked. Otherwise an application
-	// could get a new user with the old password. It holds only if there is one chunk.
+	// could get a new user with the old password.
 	allOrNothing bool
+	// checksOnly is set for the pass that looks for the conflicts of a large change.
+	checksOnly bool
 }
 
 // committer proposes the chunks of a rewrite, and detects conflicts.
@@ -49,39 +60,54 @@ type committer struct {
 	commitOptions
 	// chunked is set if the writes need more than one chunk. It is set before the first is written.
 	chunked bool
+	// finished names the last change of an earlier attempt that has all its parts.
+	finished uint64
 }
 
 // write applies a chunk without the keys that have changed since from, or withholds it. Conflicts
-// are no error: they go into the report.
-func (c *committer) write(chunk []plannedWrite) error {
-	earlier := &earlierAttempt{author: c.caller.Author(), undoes: c.undoes, after: c.from.Index()}
+// are no error: they go into the report. more says that further chunks follow.
+func (c *committer) write(chunk []plannedWrite, more bool) error {
+	c.chunked = c.chunked || more
+	if more && c.allOrNothing && c.writes() {
+		return errCheckFirst
+	}
 	for len(chunk) > 0 {
 		if err := c.mayContinue(); err != nil {
 			return err
 		}
-		if c.dryRun || c.withholds() {
-			return c.countUnwritten(chunk, earlier)
+		writes := c.writes()
+		if writes {
+			if applied, err := c.propose(chunk, more); err != nil || applied {
+				return err
+			}
 		}
-		applied, err := c.propose(chunk)
+		var err error
+		chunk, err = c.withoutChanged(chunk) // also without a proposal, so that the result has all conflicts
 		if err != nil {
 			return err
 		}
-		if applied {
+		if !writes {
+			c.report.count(chunk)
 			return nil
 		}
-		chunk, err = c.withoutChanged(chunk, earlier)
-		if err != nil {
-			return err
-		}
 	}
-	// Nothing is left to write. If an earlier attempt of this request has written the keys, the
-	// result reports its transaction.
-	c.report.addEarlier(earlier)
 	return nil
 }
 
+// finish follows the last chunk. If that had nothing to write, an empty part ends the change.
+func (c *committer) finish() (err error) {
+	if c.withholds() {
+		c.report.withhold()
+	}
+	// A retry that finds every key written has nothing to withhold.
+	if !c.dryRun && !c.checksOnly && c.report.withheld == 0 && c.writer.Unfinished() > 0 {
+		_, err = c.propose(nil, false)
+	}
+	return err
+}
+
 // propose applies a chunk as one transaction. If a condition fails, it returns false and no error.
-func (c *committer) propose(chunk []plannedWrite) (applied bool, err error) {
+func (c *committer) propose(chunk []plannedWrite, more bool) (applied bool, err error) {
 	txn := &command.Txn{Undoes: c.undoes}
 	for _, w := range chunk {
 		if err := c.mayWrite(w.op.Key); err != nil {
@@ -89,10 +115,10 @@ func (c *committer) propose(chunk []plannedWrite) (applied bool, err error) {
 		}
 		txn.Then = append(txn.Then, w.op)
 	}
-	if c.target > 0 && c.chunked {
-		c.node.History().Keep(c.target, historyGrace)
+	if c.chunked {
+		c.node.History().Keep(cmp.Or(c.target, c.from.Index()), historyGrace)
 	}
-	res, err := c.writer.Apply(txn)
+	res, change, err := c.writer.ApplyPart(txn, more)
 	switch {
 	case err != nil:
 		return false, err
@@ -101,29 +127,16 @@ func (c *committer) propose(chunk []plannedWrite) (applied bool, err error) {
 	case res.Code != command.Result_OK:
 		return false, apierror.OfResult(txn, res)
 	}
-	c.report.count(chunk)
-	c.report.wroteAt(res.Index)
+	c.report.addOwn(chunk, change, res.Index)
 	return true, nil
 }
 
+// writes reports whether the next chunk is proposed, or only counted.
+func (c *committer) writes() bool { return !c.dryRun && !c.checksOnly && !c.withholds() }
+
 // withholds reports whether a conflict or a locked key prevents the writes of the other keys.
 func (c *committer) withholds() bool {
-	return c.allOrNothing && !c.chunked && (c.report.locked || c.report.conflicts > 0)
-}
-
-// countUnwritten reports a chunk that is not proposed, because this is a dry run or the chunk is
-// withheld. It reads the keys first, so that the result has all conflicts.
-func (c *committer) countUnwritten(chunk []plannedWrite, earlier *earlierAttempt) error {
-	rest, err := c.withoutChanged(chunk, earlier)
-	switch {
-	case len(rest) == 0:
-		c.report.addEarlier(earlier)
-	case c.withholds():
-		c.report.withhold(rest)
-	default:
-		c.report.count(rest)
-	}
-	return err
+	return c.allOrNothing && (c.report.locked || c.report.conflicts > 0)
 }
 
 // mayContinue returns an error if the request has ended, the token has lost its permission, or a
@@ -144,7 +157,8 @@ func (c *committer) mayContinue() error {
 // withoutChanged reads the keys of a chunk again, and returns the writes that are still to be made,
 // with conditions that hold now. It counts the others in the report. The top of this file has an
 // example of its four cases.
-func (c *committer) withoutChanged(chunk []plannedWrite, earlier *earlierAttempt) (rest []plannedWrite, err error) {
+func (c *committer) withoutChanged(chunk []plannedWrite) (rest []plannedWrite, err error) {
+	earlier := &earlierAttempt{author: c.caller.Author(), undoes: c.undoes, after: c.from.Index()}
 	v, err := c.writer.View()
 	if err != nil {
 		return nil, err
@@ -183,7 +197,7 @@ func (c *committer) withoutChanged(chunk []plannedWrite, earlier *earlierAttempt
 			return nil, err
 		}
 	}
-	return rest, nil
+	return rest, c.resume(v, earlier, len(rest) == 0)
 }
 
 // ChangedBack reports whether the later writes of a key cancel each other, as a change and its undo

@@ -46,11 +46,6 @@ type plannedWrite struct {
 	merged bool
 }
 
-// newPlanner returns a planner, whose flush must be called after the last difference.
-func newPlanner(j *rewriteJob, o commitOptions) *planner {
-	return &planner{rewriteJob: j, commit: committer{rewriteJob: j, commitOptions: o}}
-}
-
 // needsWrite reports whether a key differs and no session holds it. It counts the other keys.
 func (p *planner) needsWrite(d Difference) bool {
 	switch {
@@ -89,8 +84,7 @@ func opOf(d Difference, ttl time.Duration) *command.Op {
 func (p *planner) addWrite(d Difference, w plannedWrite) (err error) {
 	size := proto.Size(w.op) + opFraming
 	if len(p.chunk) == command.MaxOps || p.size+size > maxChunkBytes {
-		p.commit.chunked = true
-		if err := p.flush(); err != nil {
+		if err := p.flush(true); err != nil {
 			return err
 		}
 	}
@@ -107,11 +101,11 @@ func (p *planner) addWrite(d Difference, w plannedWrite) (err error) {
 	return nil
 }
 
-// flush passes the chunk to the committer, and begins the next.
-func (p *planner) flush() error {
+// flush passes the chunk to the committer, and begins the next if there are more.
+func (p *planner) flush(more bool) error {
 	chunk := p.chunk
 	p.chunk, p.size = nil, 0
-	return p.commit.write(chunk)
+	return p.commit.write(chunk, more)
 }
 
 // replacedWrite returns the change that the write for d replaces, without its record. The index is

@@ -1,7 +1,7 @@
 package kv
 
 import (
-	"bytes"
+	"cmp"
 	"context"
 	"slices"
 
@@ -31,20 +31,19 @@ type report struct {
 	skipped                                                           leftKeys
 	// named has keys that are written, or would be without dryRun and allOrNothing.
 	named, namedConflicts namedKeys
-	// commonPrefix is the longest prefix of all written keys.
-	commonPrefix []byte
 	// locked is set if a skipped key is held by a session. The other skipped keys withhold nothing,
 	// because their old values were only meant to last as long as a TTL or a session.
 	locked bool
 	// unparsable counts the conflicts whose merged value has failed the syntax check.
 	unparsable uint64
-	// earlier counts those of the written keys that an earlier attempt has written.
-	earlier uint64
-	// indexes has the ascending indexes of the writes, including those of earlier attempts. Each
-	// chunk adds at most one.
-	indexes []uint64
-	// first and last are the ends of indexes; 0 = none.
-	first, last uint64
+	// applied counts the written keys that are in the log, and earlier those of an earlier attempt.
+	applied, earlier uint64
+	// ownChanges and earlierChanges name the changes with these keys. last is their newest part.
+	ownChanges, earlierChanges []uint64
+	last                       uint64
+	// replacesEarlier is set if a request would have continued an interrupted attempt. Any other
+	// change that it finds is then that of another command.
+	replacesEarlier bool
 }
 
 func (r *report) close() {
@@ -58,14 +57,8 @@ func (r *report) written() uint64 { return r.created + r.updated + r.deleted }
 
 // count adds written keys to the result.
 func (r *report) count(writes []plannedWrite) {
-	r.name(writes)
 	for _, w := range writes {
-		if r.commonPrefix == nil {
-			r.commonPrefix = w.op.Key
-		}
-		for !bytes.HasPrefix(w.op.Key, r.commonPrefix) {
-			r.commonPrefix = r.commonPrefix[:len(r.commonPrefix)-1]
-		}
+		r.named.add(r.newest, w.op.Key, wire.KeyChange{Kind: kindOf(w.op), Merged: w.merged}, w.replaced)
 		switch kindOf(w.op) {
 		case wire.KeyDeleted:
 			r.deleted++
@@ -77,22 +70,46 @@ func (r *report) count(writes []plannedWrite) {
 	}
 }
 
-// withhold adds the keys that a conflict or a lock keeps from being written.
-func (r *report) withhold(writes []plannedWrite) {
-	r.withheld = uint64(len(writes))
-	r.name(writes)
+// withhold takes back the counts of the keys that a conflict or a lock keeps from being written.
+func (r *report) withhold() {
+	r.withheld = r.written() - r.applied
+	if r.withheld > 0 {
+		r.unchanged += r.earlier
+		r.created, r.updated, r.deleted, r.earlier = 0, 0, 0, 0
+	}
 }
 
-// addEarlier is for a chunk that has nothing left to write. It counts the keys of an earlier
-// attempt as written, and no longer as unchanged.
+// addOwn adds a transaction of this request, which has the index part and belongs to change.
+func (r *report) addOwn(writes []plannedWrite, change, part uint64) {
+	r.ownChanges = slices.Compact(append(r.ownChanges, change))
+	r.addApplied(writes, part)
+}
+
+// addEarlier counts the keys of an earlier attempt as written, and no longer as unchanged.
 func (r *report) addEarlier(e *earlierAttempt) {
-	if e.index == 0 {
-		return
-	}
 	r.unchanged -= uint64(len(e.writes))
 	r.earlier += uint64(len(e.writes))
-	r.count(e.writes)
-	r.wroteAt(e.index)
+	r.earlierChanges = append(r.earlierChanges, e.change)
+	r.addApplied(e.writes, e.last)
+}
+
+func (r *report) addApplied(writes []plannedWrite, part uint64) {
+	r.count(writes)
+	r.applied += uint64(len(writes))
+	r.last = max(r.last, part)
+}
+
+// changes returns the indexes for the result.
+func (r *report) changes() wire.Written {
+	names := r.ownChanges
+	if len(names) == 0 || !r.replacesEarlier {
+		names = slices.Concat(names, r.earlierChanges)
+	}
+	if len(names) == 0 {
+		return wire.Written{}
+	}
+	slices.Sort(names)
+	return wire.Written{FirstIndex: names[0], LastIndex: r.last, Indexes: slices.Compact(names)}
 }
 
 // addConflict counts a key that has changed since the compared state, and names its last change in
@@ -108,21 +125,6 @@ func (r *report) addConflict(ctx context.Context, newest request.View, since Dif
 	}
 	r.namedConflicts.add(newest, since.Key, wire.KeyChange{Kind: since.Kind(), NotMerged: notMerged}, last)
 	return nil
-}
-
-func (r *report) name(writes []plannedWrite) {
-	for _, w := range writes {
-		r.named.add(r.newest, w.op.Key, wire.KeyChange{Kind: kindOf(w.op), Merged: w.merged}, w.replaced)
-	}
-}
-
-func (r *report) wroteAt(index uint64) {
-	at, found := slices.BinarySearch(r.indexes, index)
-	if !found {
-		r.indexes = slices.Insert(r.indexes, at, index)
-	}
-	r.first = r.indexes[0]
-	r.last = r.indexes[len(r.indexes)-1]
 }
 
 // kindOf is Difference.Kind for an operation of a rewrite.
@@ -168,7 +170,6 @@ func (n *namedKeys) add(v request.View, key []byte, change wire.KeyChange, last 
 	}
 	n.perAuthor[last.Author]++
 	change.EncodedKey = wire.KeyOf(key)
-	change.Index = last.Index
 	change.Author = last.Author
 	if !last.Time.IsZero() {
 		change.Time = wire.FormatTime(last.Time)
@@ -176,5 +177,6 @@ func (n *namedKeys) add(v request.View, key []byte, change wire.KeyChange, last 
 	_ = last.readAnnotation(v) // a missing message must not fail a write that has succeeded
 	change.Message = last.Message
 	change.Undoes = last.Undoes
+	change.Index = cmp.Or(last.Change, last.Index)
 	n.list = append(n.list, change)
 }

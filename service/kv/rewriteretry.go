@@ -1,43 +1,69 @@
 package kv
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/neogan74/konsul/service/request"
 )
 
-// earlierAttempt finds the transaction with which the caller has written a chunk already. Its
-// response may have been lost, so the result of the retry must have its index, for an undo.
+// earlierAttempt finds the change with which the caller has written a chunk already. Its response
+// may have been lost, so the result of the retry must have its index, for an undo.
 type earlierAttempt struct {
-	// The transaction has this author and this mark, and an index above after.
+	// The change has this author and this mark, and an index above after.
 	author        string
 	undoes, after uint64
 
-	// index is that of the newest such transaction so far; 0 = none.
-	index uint64
+	// change names the newest such change so far, and last is its newest known part; 0 = none.
+	change, last uint64
 	// writes is the part of the chunk that it has written.
 	writes []plannedWrite
 }
 
 // consider examines a write whose result v has already.
 //
-// An attempt completes the chunk at one index, so only the newest transaction counts. An older one
-// is something else, such as a key that the user has repaired by hand. An undo that began there
-// would also revert all unrelated writes since. An attempt never shares its index with
-// independent writes.
+// An attempt completes the chunk in one change, so only the newest one counts. An older one is
+// something else, such as a key that the user has repaired by hand. An attempt never shares its
+// index with independent writes.
 func (e *earlierAttempt) consider(ctx context.Context, v request.View, w plannedWrite) error {
 	last, err := newestVersion(ctx, v, w.op.Key)
 	if err != nil || last.Index <= e.after || last.Author != e.author {
 		return err
 	}
-	err = last.readAnnotation(v)
-	if err != nil || last.independent || last.Undoes != e.undoes || last.Index < e.index {
-		return err
-	}
-	if last.Index > e.index {
-		e.index = last.Index
-		e.writes = nil
+	if last.Index != e.last { // the keys of a chunk mostly share one annotation
+		err = last.readAnnotation(v)
+		change := cmp.Or(last.Change, last.Index)
+		if err != nil || last.independent || last.Undoes != e.undoes || change < e.change {
+			return err
+		}
+		if change > e.change {
+			e.change, e.last, e.writes = change, 0, nil
+		}
+		e.last = max(e.last, last.Index)
 	}
 	e.writes = append(e.writes, w)
+	return nil
+}
+
+// resume reports the keys of an earlier attempt as written, if they are the whole chunk or belong
+// to an unfinished change. The next parts then continue that change, so that it stays one.
+func (c *committer) resume(v request.View, e *earlierAttempt, isWholeChunk bool) error {
+	if e.change == 0 {
+		return nil
+	}
+	if c.chunked && c.writer.Unfinished() == 0 && e.change != c.finished {
+		parts, err := v.Parts(c.ctx, e.change)
+		if err != nil {
+			return err
+		}
+		if parts.Unfinished {
+			c.writer.Continue(e.change)
+		} else {
+			c.finished = e.change
+		}
+	}
+	if isWholeChunk || e.change == c.writer.Unfinished() {
+		c.report.addEarlier(e)
+	}
 	return nil
 }

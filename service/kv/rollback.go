@@ -49,16 +49,13 @@ func (k *KV) Rollback(ctx context.Context, c *request.Caller, o RollbackOptions)
 		if to.Index() > from.Index() {
 			return apierror.BadRequest("cannot roll back from index %d to the later index %d", from.Index(), to.Index())
 		}
-		p := newPlanner(j, commitOptions{from: from, target: to.Index()})
-		if o.Key != nil {
-			err = p.rollBackKey(o.Key, to)
-		} else {
-			err = p.rollBackPrefix(o.Prefix, to)
-		}
-		if err != nil {
-			return err
-		}
-		result, err = p.finishRollback()
+		err = j.plan(commitOptions{from: from, target: to.Index()}, func(p *planner) error {
+			if o.Key != nil {
+				return p.rollBackKey(o.Key, to)
+			}
+			return p.rollBackPrefix(o.Prefix, to)
+		})
+		result = j.report.rolledBack(from.Index(), to.Index())
 		return err
 	})
 	return result, err
@@ -81,22 +78,14 @@ func (o *RollbackOptions) permission() permission.Permission {
 	return permission.OnAll(acl.Keys, acl.Write).For(o.Prefix)
 }
 
-// finishRollback applies the last chunk of a rollback or an undo, and returns the result.
-func (p *planner) finishRollback() (wire.RolledBack, error) {
-	if err := p.flush(); err != nil {
-		return wire.RolledBack{}, err
-	}
-	r := &p.report
-	result := wire.RolledBack{
-		From: p.commit.from.Index(), To: p.commit.target, FirstIndex: r.first, LastIndex: r.last, Indexes: r.indexes,
+// rolledBack returns the result of a rollback or an undo.
+func (r *report) rolledBack(from, to uint64) wire.RolledBack {
+	return wire.RolledBack{
+		From: from, To: to, Written: r.changes(),
 		Restored: r.created, Reverted: r.updated, Deleted: r.deleted, Unchanged: r.unchanged, Withheld: r.withheld,
 		Skipped: r.skipped.count, SkippedKeys: r.skipped.names,
 		Conflicts: r.conflicts, ConflictKeys: r.namedConflicts.list, Keys: r.named.list,
 	}
-	if r.first != r.last {
-		result.CommonPrefix = new(wire.KeyOf(r.commonPrefix))
-	}
-	return result, nil
 }
 
 // rollBackPrefix is rollBackKey for all keys with a prefix.

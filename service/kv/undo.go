@@ -3,7 +3,6 @@ package kv
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -27,9 +26,10 @@ import (
 // transaction carries the values, so the other nodes need no history to apply it.
 //
 // The condition protects later writes. If pool has since become 5, the transaction fails, and the
-// result names the key as a conflict. The other keys are then written only with Partial, or if the
-// undo is too large for one transaction. Later writes that cancel each other are no conflict; see
-// ChangedBack. On request, merge.go reverts only the lines of the change in a text.
+// result names the key as a conflict. The other keys are then written only with Partial. Later
+// writes that cancel each other are no conflict; see ChangedBack. On request, merge.go reverts only
+// the lines of the change in a text. A large change has several entries, its parts, and the undo
+// treats each in this way.
 //
 // This file selects the keys and checks the permissions. rewrite.go describes how the transactions
 // are built and proposed. For the caller, each key of the change is one of four kinds. Unless the
@@ -46,7 +46,7 @@ import (
 
 // UndoOptions selects a change, or some of its keys.
 type UndoOptions struct {
-	// Index is the index of the log entry that made the change.
+	// Index is the index of the change, or of any of its parts.
 	Index uint64
 	// Keys are exact names, all of which the change must have written; none = all its keys.
 	// They are required if independent writes share the index.
@@ -64,8 +64,8 @@ type UndoOptions struct {
 // It skips an old value whose TTL has passed, or that was to end with its session. It runs as a job
 // (see request.BeginJob), and may be repeated.
 //
-// Without o.Partial, a conflict or a locked key prevents all writes. That holds only if they fit
-// into one transaction: a larger undo is not atomic, and may be partly written after an error.
+// Without o.Partial, a conflict or a locked key prevents all writes. After an error a large undo
+// may be unfinished, and the same call completes it.
 //
 // The caller needs write permission only for these keys. The error is not_found if the index has
 // changed no key that the caller may read, and compacted if the history lacks the change.
@@ -78,37 +78,43 @@ func (k *KV) Undo(ctx context.Context, c *request.Caller, o UndoOptions) (result
 	}
 	err = k.rewrite(ctx, c, nil, o.DryRun, func(j *rewriteJob) error {
 		atChange := request.ReadOptions{At: wire.Point{Index: o.Index}}
-		after, _, err := request.ReadUnfiltered(ctx, k.backend, c, atChange, nil)
+		change, err := k.openChange(ctx, c, atChange, func() (request.View, error) { return j.writer.View() })
 		if err != nil {
 			return err
 		}
-		defer after.Close()
-		before, err := k.node.ViewAt(o.Index - 1) // fails if a restore has replaced the data since
-		if err != nil {
-			return err
-		}
-		defer before.Close()
-		plan := newPlanner(j, commitOptions{
-			from:         after,
-			target:       before.Index(),
-			undoes:       o.Index,
-			allOrNothing: !o.Partial,
-		})
-		u := undoer{UndoOptions: o, plan: plan, before: before, after: after}
+		defer change.close()
+		var now request.View
 		if o.Merge != nil {
-			atMerge := request.ReadOptions{At: wire.Point{Index: o.Merge.At}}
-			now, _, err := request.ReadUnfiltered(ctx, k.backend, c, atMerge, nil)
+			now, _, err = request.ReadUnfiltered(ctx, k.backend, c, request.ReadOptions{At: wire.Point{Index: o.Merge.At}}, nil)
 			if err != nil {
 				return err
 			}
 			defer now.Close()
-			u.merger = &merger{MergeOptions: *o.Merge, keys: k, plan: plan, before: before, after: after, now: now}
 		}
-		result, err = u.run()
+		var u undoer
+		commit := commitOptions{from: change.requested, target: change.Name - 1, undoes: change.Name, allOrNothing: !o.Partial}
+		err = j.plan(commit, func(p *planner) error {
+			u = undoer{UndoOptions: o, plan: p, change: change, revert: p.revert}
+			if o.Merge != nil {
+				u.revert = (&merger{MergeOptions: *o.Merge, keys: k, plan: p, now: now}).revert
+			}
+			if len(o.Keys) > 0 {
+				return u.addNamedKeys()
+			}
+			return u.addAllKeys()
+		})
+		r := &j.report
+		result = r.rolledBack(change.last(), commit.target)
+		result.Incomplete, result.Unfinished = u.incomplete, change.Unfinished
+		// The undo is a repetition if an earlier attempt has written all of its keys.
+		result.Repeated = r.earlier > 0 && r.earlier == r.written()
+		if o.Merge != nil {
+			result.MergeAt, result.Unparsable = now.Index(), r.unparsable
+		}
 		return err
 	})
 	if err != nil {
-		return result, k.ExplainMissingChange(ctx, c, o.Index, err)
+		return wire.RolledBack{}, k.ExplainMissingChange(ctx, c, o.Index, err)
 	}
 	return result, nil
 }
@@ -129,45 +135,21 @@ func (o *UndoOptions) check() error {
 	return nil
 }
 
-// undoer is the state of one Undo. Its views are not filtered, because a key would seem deleted if
-// a policy hid it between two reads.
+// undoer is the state of one pass of an Undo.
 type undoer struct {
 	UndoOptions
-	plan *planner
-	// before and after are the states at Index-1 and at Index.
-	before, after request.View
-	// merger is nil without Merge.
-	merger *merger
+	plan   *planner
+	change *storedChange
+	// revert plans the write that reverts the change of one key, if it needs one.
+	revert func(change Difference, before request.View) error
 	// incomplete is set if the undo omits keys that are hidden or lost.
 	incomplete bool
 }
 
-// run passes each key to the planner, and then lets it propose the last or only transaction.
-func (u *undoer) run() (wire.RolledBack, error) {
-	add := u.addAllKeys
-	if len(u.Keys) > 0 {
-		add = u.addNamedKeys
-	}
-	if err := add(); err != nil {
-		return wire.RolledBack{}, err
-	}
-	result, err := u.plan.finishRollback()
-	result.Incomplete = u.incomplete
-	// The undo is a repetition if an earlier attempt has written all of its keys.
-	result.Repeated = u.plan.report.earlier > 0 && u.plan.report.earlier == u.plan.report.written()
-	if u.merger != nil {
-		result.MergeAt = u.merger.now.Index()
-		result.Unparsable = u.plan.report.unparsable
-	}
-	return result, err
-}
-
-// revert plans the write that reverts the change of one key, if it needs one.
-func (u *undoer) revert(change Difference) error {
-	if u.merger != nil {
-		return u.merger.revert(change)
-	}
-	return u.plan.revert(change, u.before)
+// revertIn is revert for the change of a key in one part.
+func (u *undoer) revertIn(p part, change Difference) error {
+	u.plan.commit.from = p.after
+	return u.revert(change, p.before)
 }
 
 // addNamedKeys adds the writes that revert u.Keys. It checks all names first, so that a typo
@@ -175,25 +157,26 @@ func (u *undoer) revert(change Difference) error {
 func (u *undoer) addNamedKeys() error {
 	names := slices.SortedFunc(slices.Values(u.Keys), bytes.Compare)
 	names = slices.CompactFunc(names, bytes.Equal)
-	states := comparison{storedKeys{view: u.before}, storedKeys{view: u.after}}
 	for _, key := range names {
 		if err := u.plan.mayWrite(key); err != nil {
 			return err
 		}
-		d, err := states.read(key)
-		if err != nil {
-			return err
-		}
-		if d.Before.GetModifyIndex() == d.After.GetModifyIndex() {
+	}
+	parts, err := u.change.partsOf(u.plan.ctx, names)
+	if err != nil {
+		return err
+	}
+	for i, key := range names {
+		if parts[i].after == nil {
 			return apierror.New("not_found",
 				"index %d has not changed the key %.200q: an undo takes one index, and the full names of its keys",
 				u.Index, key)
 		}
 	}
-	for _, key := range names {
-		change, err := states.read(key) // keeping all values would take too much memory
+	for i, key := range names {
+		change, err := parts[i].read(key) // keeping all values would take too much memory
 		if err == nil {
-			err = u.revert(change)
+			err = u.revertIn(parts[i], change)
 		}
 		if err != nil {
 			return err
@@ -206,11 +189,11 @@ func (u *undoer) addNamedKeys() error {
 // a large undo writes its first transaction before it has seen the last key.
 func (u *undoer) addAllKeys() error {
 	c := u.plan.caller
-	found, err := surveyChange(u.plan.ctx, c, u.after)
+	found, err := u.change.survey(u.plan.ctx, c)
 	if err != nil {
 		return err
 	}
-	if found.readable { // otherwise the error would reveal something about a hidden change
+	if found.readable && !u.change.Large { // otherwise the error would reveal something about a hidden change
 		if err := u.checkOneWrite(); err != nil {
 			return err
 		}
@@ -231,8 +214,7 @@ func (u *undoer) addAllKeys() error {
 	u.incomplete = found.isIncomplete()
 	// Accept lost keys only if the survey has seen that some are lost. If the history loses the
 	// first one now, the undo must fail, or its result would claim to be complete.
-	options := history.EntryOptions{Partial: found.lost != nil}
-	return u.after.Changed(u.plan.ctx, options, func(change history.KeyChange) error {
+	return u.change.each(u.plan.ctx, found.lost != nil, func(p part, change history.KeyChange) error {
 		key := change.Key
 		if found.hidden && !allows(c, acl.Read, key) {
 			return nil // a partial undo omits the hidden keys
@@ -240,7 +222,7 @@ func (u *undoer) addAllKeys() error {
 		if err := u.plan.mayWrite(key); err != nil { // the policies may have changed since the survey
 			return err
 		}
-		return u.revert(differenceOf(change))
+		return u.revertIn(p, differenceOf(change))
 	})
 }
 
@@ -250,7 +232,7 @@ func (u *undoer) addAllKeys() error {
 // hidden or have left the history.
 func (u *undoer) checkOneWrite() error {
 	const advice = "name the keys that you want to revert"
-	annotation, err := u.after.Annotation(u.Index)
+	annotation, err := u.change.requested.Annotation(u.Index)
 	switch {
 	case err != nil:
 		return err
@@ -264,62 +246,16 @@ func (u *undoer) checkOneWrite() error {
 	return nil
 }
 
-// changeSurvey says which of the four kinds of keys a change has for one caller.
-type changeSurvey struct {
-	// readable is set if the caller may read at least one key, and hidden if it may not read one.
-	readable, hidden bool
-	// readOnly is a key that the caller may read but not write; nil if there is none.
-	readOnly []byte
-	// lost is a CompactedError if the history has only some of the keys.
-	lost error
-}
-
-func (s changeSurvey) isIncomplete() bool { return s.hidden || s.lost != nil }
-
-// surveyChange finds the kinds of keys in the change at the index of v, which must be unfiltered.
-func surveyChange(ctx context.Context, c *request.Caller, v request.View) (s changeSurvey, err error) {
-	writesAll := c.Allows(permission.OnAll(acl.Keys, acl.Write))
-	visit := func(change history.KeyChange) error {
-		key := change.Key
-		if !allows(c, acl.Read, key) {
-			s.hidden = true
-			return nil
-		}
-		s.readable = true
-		if writesAll {
-			return ErrStop // no key can be hidden or read-only
-		}
-		if !allows(c, acl.Write, key) {
-			s.readOnly = key
-		}
-		return nil
-	}
-	err = v.Changed(ctx, history.EntryOptions{}, visit)
-	if compacted, ok := errors.AsType[*CompactedError](err); ok && compacted.Partial {
-		// Some keys are lost. Examine those that remain.
-		s.lost = err
-		err = v.Changed(ctx, history.EntryOptions{Partial: true}, visit)
-	}
-	if errors.Is(err, ErrStop) {
-		return s, nil
-	}
-	return s, err
-}
-
-func allows(c *request.Caller, level acl.Level, key []byte) bool {
-	return c.Allows(permission.OnNamed(acl.Keys, level).For(key))
-}
-
-// NeedsPartialUndo reports whether the change that read selects has more keys than Log shows the
-// caller, because they are hidden or have left the history. Hidden keys count only if the caller
-// may write the shown ones, so the result does not reveal them to a reader.
+// NeedsPartialUndo reports whether the change that read selects has more keys than Log shows the caller,
+// because they are hidden or have left the history. Hidden keys count only if the caller may write
+// the shown ones, so the result does not reveal them to a reader. It reads this node's state.
 func (k *KV) NeedsPartialUndo(ctx context.Context, c *request.Caller, read request.ReadOptions) (bool, error) {
-	v, _, err := request.ReadUnfiltered(ctx, k.backend, c, read, nil)
+	change, err := k.openChange(ctx, c, read, func() (request.View, error) { return k.node.ViewAt(k.backend.Published()) })
 	if err != nil {
 		return false, err
 	}
-	defer v.Close()
-	found, err := surveyChange(ctx, c, v)
+	defer change.close()
+	found, err := change.survey(ctx, c)
 	mayUndo := found.readable && found.readOnly == nil
 	return found.lost != nil || (found.hidden && mayUndo), err
 }

@@ -1,12 +1,14 @@
 package request
 
 import (
+	"cmp"
 	"context"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/logformat"
 	"github.com/neogan74/konsul/internal/registry"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/service/apierror"
@@ -28,6 +30,8 @@ type ChunkWriter struct {
 	ctx, request context.Context
 	// index is that of the last applied entry; 0 = none.
 	index uint64
+	// unfinished names the large change that the next part continues; 0 = none.
+	unfinished uint64
 }
 
 // NewChunkWriter returns a writer for the request with the context ctx. job derives from ctx; see
@@ -87,6 +91,32 @@ func (w *ChunkWriter) Apply(m proto.Message) (res *command.Result, err error) {
 	SetPosition(w.c, Position{Index: res.Index, Leader: leader})
 	return res, nil
 }
+
+// LinksParts reports whether the parts of a large change can name it. Until the log has that format,
+// each is a change of its own.
+func (w *ChunkWriter) LinksParts() bool { return w.backend.node.Format() >= logformat.V7 }
+
+// ApplyPart is Apply for the next transaction of one change. more says that others may follow, and
+// the last one must then be applied even if it is empty. change names the change.
+func (w *ChunkWriter) ApplyPart(txn *command.Txn, more bool) (res *command.Result, change uint64, err error) {
+	txn.Change, txn.More = w.unfinished, more && w.LinksParts()
+	res, err = w.Apply(txn)
+	if err != nil || res.Code != command.Result_OK {
+		return res, 0, err
+	}
+	change = cmp.Or(txn.Change, res.Index)
+	w.unfinished = 0
+	if txn.More {
+		w.unfinished = change
+	}
+	return res, change, nil
+}
+
+// Unfinished returns the name of the change that still lacks its last part; 0 = none.
+func (w *ChunkWriter) Unfinished() uint64 { return w.unfinished }
+
+// Continue makes the next parts belong to an unfinished change of an earlier request.
+func (w *ChunkWriter) Continue(change uint64) { w.unfinished = change }
 
 // retry repeats do for up to retryTimeout, as long as it certainly had no effect.
 func (w *ChunkWriter) retry(do func() error) error {

@@ -79,6 +79,10 @@ func (v *filteredView) Annotation(index uint64) (*record.Annotation, error) {
 	return v.all.Annotation(index)
 }
 
+func (v *filteredView) Parts(ctx context.Context, index uint64) (history.Parts, error) {
+	return v.all.Parts(ctx, index)
+}
+
 func (v *filteredView) IndexAt(t time.Time) (uint64, error) { return v.all.IndexAt(t) }
 
 func (v *filteredView) Log(

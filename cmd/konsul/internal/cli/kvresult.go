@@ -23,14 +23,18 @@ func mayHaveWritten(err error) bool {
 	return ok && (failed.Written > 0 || failed.Status == 0 || failed.Status >= http.StatusInternalServerError)
 }
 
-// unfinished returns the error of an interrupted command. It has no undo command, because only the
-// node can find the indexes of the writes. flags, if any, fix the states that were compared.
+// unfinished returns the error of an interrupted command. flags, if any, fix the states that were
+// compared.
 func unfinished(what string, err error, flags string) error {
 	if flags != "" {
 		flags = " with `" + flags + "`"
 	}
-	text := fmt.Sprintf("%s: %s; some keys may be written: repeat the command%s to finish it, "+
-		"and add --dry-run to only print the undo command", what, Reason(err), flags)
+	undo := "add --dry-run to only print the undo command"
+	if failed, ok := errors.AsType[*client.Error](err); ok && failed.Index > 0 {
+		undo = "`" + wire.UndoCommand(failed.Index, "") + "` takes them back"
+	}
+	text := fmt.Sprintf("%s: %s; some keys may be written: repeat the command%s to finish it, and %s",
+		what, Reason(err), flags, undo)
 	return &ExitError{Code: exitFailed, Err: &explained{text: text, cause: err}}
 }
 
@@ -42,7 +46,7 @@ func rollbackJSON(cmd *cobra.Command, r client.RollbackResult) map[string]any {
 		"from": r.From, "to": r.To, "restored": r.Restored, "reverted": r.Reverted, "deleted": r.Deleted,
 		"unchanged": r.Unchanged, "skipped": r.Skipped, "conflicts": r.Conflicts, "withheld": r.Withheld,
 		"keys": r.Keys, "skipped_keys": keyObjects(r.SkippedKeys), "conflict_keys": r.ConflictKeys,
-		"incomplete": r.Incomplete, "repeated": r.Repeated,
+		"incomplete": r.Incomplete, "unfinished": r.Unfinished, "repeated": r.Repeated,
 	}
 	if r.MergeAt > 0 {
 		doc["merge_at"] = r.MergeAt
@@ -51,7 +55,7 @@ func rollbackJSON(cmd *cobra.Command, r client.RollbackResult) map[string]any {
 	if r.Merges != nil {
 		doc["merges"] = r.Merges
 	}
-	addUndo(cmd, doc, r.CommonPrefix, r.Indexes)
+	addUndo(cmd, doc, "", r.Indexes)
 	return doc
 }
 
@@ -160,22 +164,37 @@ func undoCommand(cmd *cobra.Command, index uint64) string {
 	return wire.UndoCommand(index, connectionFlags(cmd))
 }
 
-// addUndo adds the indexes of a command's writes to doc, and the command that undoes only these
-// indexes, if there are any.
-func addUndo(cmd *cobra.Command, doc map[string]any, prefix string, indexes []uint64) {
-	if len(indexes) > 0 {
-		doc["first_index"] = indexes[0]
-		doc["last_index"] = indexes[len(indexes)-1]
-		doc["indexes"] = indexes
-		doc["undo"] = wire.UndoAllCommand(prefix, indexes, connectionFlags(cmd))
+// addUndo adds the indexes of a command's writes to doc, and the command that undoes them. Until a
+// rolling upgrade is complete, each transaction is a change of its own, and no one command does.
+func addUndo(cmd *cobra.Command, doc map[string]any, _ string, changes []uint64) {
+	if len(changes) > 0 {
+		doc["first_index"] = changes[0]
+		doc["last_index"] = changes[len(changes)-1]
+		doc["indexes"] = changes
+	}
+	if len(changes) == 1 {
+		doc["undo"] = undoCommand(cmd, changes[0])
 	}
 }
 
-// doneWithUndo is like done. Without --json it prints the field "undo" of doc to standard error.
+// doneWithUndo is like done. Without --json it prints the way back to standard error.
 func (f *kvFlags) doneWithUndo(cmd *cobra.Command, doc map[string]any, text string) error {
 	err := f.done(cmd, doc, text)
-	if command, ok := doc["undo"]; ok && !f.json {
-		fmt.Fprintln(cmd.ErrOrStderr(), "undo:", command)
+	switch {
+	case f.json:
+	case doc["undo"] != nil:
+		fmt.Fprintln(cmd.ErrOrStderr(), "undo:", doc["undo"])
+	case doc["indexes"] != nil:
+		fmt.Fprintln(cmd.ErrOrStderr(), "the cluster's upgrade is not complete, so these are separate changes, "+
+			"and `konsul kv undo` reverts each:", doc["indexes"])
+	}
+	return err
+}
+
+// exceptWithheld returns nil for the error that comes with a result, which says more.
+func exceptWithheld(err error) error {
+	if errors.Is(err, client.ErrWithheld) {
+		return nil
 	}
 	return err
 }
