@@ -65,7 +65,7 @@ func TestGuardedWrites(t *testing.T) {
 		exitsWithInput(t, doc, "txn - --guard", code, text)
 	}
 	txn(`{`+add+`}`, 0, "n = 1")
-	txn(`{"compare":[{"key":"n","target":"exists","op":"=","value":false}],`+add+`}`, 0, `"else" ran`)
+	txn(`{"compare":[{"key":"n","target":"exists","op":"=","value":false}],`+add+`}`, 1, "compare[0] does not hold")
 	txn(`{"else":[{"op":"delete","key":"n"}]}`, 2, "--guard excludes")
 	txn(`{`+add+`,"then":[]}`, 2, "duplicate")
 	txn(`null`, 2, "must be an object")

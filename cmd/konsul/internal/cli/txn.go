@@ -21,7 +21,8 @@ func txnCommand() *cobra.Command {
 		Short: "Run a transaction",
 		Long: "Run a transaction in the JSON format of `POST /txn`. If all conditions in\n" +
 			"`compare` hold, the operations in `then` run atomically. Otherwise those in\n" +
-			"`else` run. The output names the branch, and the exit status is 0 for both.\n\n" +
+			"`else` run. The output names the branch. If a condition does not hold and\n" +
+			"`else` has no operation, nothing is written and the exit status is 1.\n\n" +
 			"With --guard, the transaction must have no `else`.",
 		Example: "  konsul txn move.json\n" +
 			"  echo '{\"compare\":[{\"key\":\"lock\",\"target\":\"exists\",\"op\":\"=\",\"value\":false}],\n" +
@@ -38,7 +39,16 @@ func txnCommand() *cobra.Command {
 				if err != nil {
 					return err
 				}
-				return printTxn(cmd.OutOrStdout(), result, f.json)
+				if result.Succeeded || len(result.Results) > 0 { // each operation has a result
+					return printTxn(cmd.OutOrStdout(), result, f.json)
+				}
+				if f.json { // tells a false comparison from other failures
+					if err := printJSON(cmd.OutOrStdout(), result); err != nil {
+						return err
+					}
+				}
+				return fmt.Errorf("nothing was written: compare[%d] does not hold; read the keys again and decide",
+					result.FailedCompare)
 			})
 		},
 	}
