@@ -40,6 +40,9 @@ type Entry struct {
 	// writer's Config.Author followed by " (unverified)". The cluster's own changes have
 	// "konsul/expiry", "konsul/check" or "konsul/revocation".
 	Author string
+	// Folder is set in a list with ListOptions.Separator if Key stands for all keys that start with
+	// it. The other fields are empty then.
+	Folder bool
 }
 
 // entryJSON is an entry in the HTTP API.
@@ -55,11 +58,20 @@ type entryJSON struct {
 	ExpiresIn   wire.Duration `json:"expires_in,omitempty"`
 	Time        time.Time     `json:"time,omitzero"`
 	Author      string        `json:"author,omitempty"`
+	Prefix      bool          `json:"prefix,omitzero"`
 }
 
 // MarshalJSON encodes the entry as the HTTP API does: a value that is not UTF-8 is in base64, and
 // "encoding" says so.
-func (e Entry) MarshalJSON() ([]byte, error) { return marshalPlain(e.toJSON()) }
+func (e Entry) MarshalJSON() ([]byte, error) {
+	if e.Folder {
+		return marshalPlain(struct {
+			wire.EncodedKey
+			Prefix bool `json:"prefix"`
+		}{wire.KeyOf([]byte(e.Key)), true})
+	}
+	return marshalPlain(e.toJSON())
+}
 
 // toJSON returns nil for nil.
 func (e *Entry) toJSON() *entryJSON {
@@ -68,7 +80,8 @@ func (e *Entry) toJSON() *entryJSON {
 	}
 	value, encoding := wire.Encode(e.Value)
 	return &entryJSON{wire.KeyOf([]byte(e.Key)), value, encoding,
-		e.CreateIndex, e.ModifyIndex, e.Flags, e.LockIndex, e.Session, wire.Duration(e.ExpiresIn), e.Time, e.Author}
+		e.CreateIndex, e.ModifyIndex, e.Flags, e.LockIndex, e.Session, wire.Duration(e.ExpiresIn), e.Time, e.Author,
+		e.Folder}
 }
 
 // marshalPlain does not escape <, > and &. The encoder that calls MarshalJSON does, if configured.
@@ -121,6 +134,7 @@ func (e *Entry) fromJSON(j *entryJSON) error {
 		ExpiresIn:   time.Duration(j.ExpiresIn),
 		Time:        j.Time,
 		Author:      j.Author,
+		Folder:      j.Prefix,
 	}
 	return nil
 }
@@ -136,6 +150,7 @@ func entryFromProtobuf(m *kvproto.Entry) Entry {
 		Session:     m.Session,
 		ExpiresIn:   time.Duration(m.GetExpiresInNanos()),
 		Author:      m.Author,
+		Folder:      m.Prefix,
 	}
 	if e.Value == nil {
 		e.Value = []byte{}

@@ -18,7 +18,7 @@ type ListOptions struct {
 	// After selects only keys greater than this one, in byte order; or the Next of a page.
 	After string
 	// Separator folds keys that share a prefix up to it, as directories do: "a/b" and
-	// "a/c" become "a/". Keys only.
+	// "a/c" become "a/". In a list of entries, such a name has Entry.Folder.
 	Separator string
 	// Contains selects only keys with this text in their name, in any case. It excludes Separator.
 	// One request examines a bounded number of keys, so a page can be empty and have More.
@@ -115,9 +115,6 @@ func continueAt(index uint64) ReadOption {
 }
 
 func (c *Client) page(ctx context.Context, o ListOptions, values bool, options []ReadOption) (Page, error) {
-	if values && o.Separator != "" {
-		return Page{}, apicall.BadRequest("remove the separator, or list the keys without their values")
-	}
 	var page Page
 	req := &request{Method: http.MethodGet, Path: "/kv"}
 	filters := map[string]string{"prefix": o.Prefix, "after": o.After, "separator": o.Separator, "contains": o.Contains}

@@ -23,22 +23,31 @@ const (
 
 func kvList(f *kvFlags) *cobra.Command {
 	var keysOnly, values bool
-	var contains string
+	var contains, separator string
 	var read readFlags
 	cmd := &cobra.Command{
 		Use:   "list [PREFIX]",
 		Short: "List keys in byte order",
 		Long: "List all keys, or the keys that start with PREFIX, in byte order. A prefix has\n" +
-			"no wildcards: write `app/`, not `app/*`. Unprintable text is quoted.",
+			"no wildcards: write `app/`, not `app/*`. Unprintable text is quoted.\n\n" +
+			"To browse many keys, list one level with `--separator /`. A folder such as\n" +
+			"`app/db/` then stands for all keys in it, and has no value. To list the\n" +
+			"contents of a folder, end PREFIX with the separator.",
 		Example: "  konsul kv list\n  konsul kv list app/\n  konsul kv list app/ --values\n" +
-			"  konsul kv list app/ --json",
+			"  konsul kv list app/ --json\n  konsul kv list app/ --separator /     # one level, like ls",
 		Args:              args(0, 1),
 		ValidArgsFunction: completeKeys(f),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if keysOnly && values {
 				return usage(cmd, "--keys-only and --values exclude each other")
 			}
-			o := client.ListOptions{PageSize: listPage, Contains: contains}
+			if err := notEmpty(cmd, "separator"); err != nil {
+				return err
+			}
+			if separator != "" && contains != "" {
+				return usage(cmd, "--contains and --separator exclude each other: a search lists whole keys")
+			}
+			o := client.ListOptions{PageSize: listPage, Contains: contains, Separator: separator}
 			if len(args) == 1 {
 				o.Prefix = args[0]
 			}
@@ -56,6 +65,8 @@ func kvList(f *kvFlags) *cobra.Command {
 		},
 	}
 	cmd.Flags().StringVar(&contains, "contains", "", "list only keys with this `text` in their name, in any case")
+	cmd.Flags().StringVar(&separator, "separator", "",
+		"list one level of the folders that end with this `text`, such as /")
 	cmd.Flags().BoolVar(&keysOnly, "keys-only", false, "print keys only (the default)")
 	cmd.Flags().BoolVar(&values, "values", false, "print values, too")
 	cmd.Flags().Var(pointFlag{&read.at}, "at", "read the state at "+pointHelp)
@@ -91,7 +102,11 @@ func list(
 		if err != nil {
 			return err
 		}
-		if err := print([]string{entry.Key, string(entry.Value)}, entry); err != nil {
+		columns := []string{entry.Key}
+		if !entry.Folder {
+			columns = append(columns, string(entry.Value))
+		}
+		if err := print(columns, entry); err != nil {
 			return err
 		}
 	}
