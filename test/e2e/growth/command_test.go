@@ -59,6 +59,7 @@ func (n *node) command(line string) *exec.Cmd {
 	cmd.Env = []string{
 		launcherVariable + "=usage.json", "PATH=" + os.Getenv("PATH"),
 		"KONSUL_HTTP_ADDR=" + n.process.HTTP, "KONSUL_TOKEN=" + n.process.Token,
+		"EDITOR=date +%s%N >", // each edit writes another value
 	}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGINT) }

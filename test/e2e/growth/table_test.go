@@ -273,6 +273,7 @@ var table = []operation{
 		goClient(func(n *node) answer {
 			return of(n.Put(n.ctx, "new", nil, client.CAS(0))).and(of(n.Delete(n.ctx, "new")))
 		}).has("true")),
+	op("edit", constant, has("one is set"), cli("kv edit one --yes")),
 	op("add", constant, has("sum"),
 		web("POST /add?key=counter&delta=1"), cli("kv add counter 1 --json"),
 		goClient(func(n *node) answer { return of(n.Add(n.ctx, "sum", 0)) }).has("0")),
