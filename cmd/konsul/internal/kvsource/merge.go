@@ -25,8 +25,9 @@ type Merge struct {
 	// Items and TTLs describe all keys, so an apply to that state changes only the edited ones.
 	Items map[string][]byte
 	TTLs  map[string]time.Duration
-	// Edited has the items that differ from that state. Removes reports that Items lacks keys of it.
-	Edited  map[string][]byte
+	// Edited has the items that differ from that state.
+	Edited map[string][]byte
+	// Removes reports that Items lacks keys of that state.
 	Removes bool
 	// Conflicts are the keys that both sides have changed in different ways. They stay as stored.
 	Conflicts []string
