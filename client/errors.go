@@ -106,6 +106,7 @@ var (
 //	OldestTime  time.Time      compacted, for a request with a time: the oldest time
 //	NewestIndex uint64         bad_request about a future index: the cluster's newest index
 //	Written     uint64         the keys that an import, an apply, an undo or a rollback has reported
+//	Index       uint64         the change that such a call has left unfinished; 0 = none, or unknown
 //	Session     string         lock_held, not_holder: the holder of the key; "" = none
 //	Wait        time.Duration  lock_delay: the rest of the lock delay
 type Error = apicall.Error

@@ -26,12 +26,7 @@ func manyItems(n int, value string) string {
 	return `{"items":{` + strings.Join(items, ",") + "}}"
 }
 
-func undoOf(a *apitest.Response) string {
-	if a.Uint("first_index") == a.Uint("last_index") {
-		return undoIndex(a.Uint("last_index"))
-	}
-	return fmt.Sprint(rollbackTo(a.Uint("first_index")-1), "&from=", a.Uint("last_index"))
-}
+func undoOf(a *apitest.Response) string { return undoIndex(a.Uint("first_index")) }
 
 func TestApplyWritesOnlyTheDifferences(t *testing.T) {
 	t.Parallel()
@@ -52,7 +47,7 @@ func TestApplyWritesOnlyTheDifferences(t *testing.T) {
 	require.Equal(t, before, l.Published())
 
 	require.Contains(t, string(s.Post("/apply?prefix=p/&partial", body).Body), counts)
-	require.Zero(t, s.Post("/apply?prefix=p/", body).Want(200).Uint("transactions"))
+	require.Zero(t, s.Post("/apply?prefix=p/", body).Want(409, "withheld").Uint("transactions"))
 	require.Equal(t, before+1, l.Published())
 	require.EqualValues(t, 1, s.Post("/apply?prefix=p/&partial&prune", body).Uint("deleted"))
 	require.JSONEq(t, `{"kv":{"p/empty":"","p/held":"old","p/same":{"value":"old","flags":1},"p/ttl":"old",
@@ -246,8 +241,8 @@ func TestASmallApplyWritesAllOrNothing(t *testing.T) {
 			write(c.afterPlan, "")
 
 			const body = `{"items":{"p/host":"db","p/user":"new","p/password":"new"}}`
-			for _, option := range []string{"", "&dry_run"} {
-				a := s.Post(target+option, body).Want(200)
+			for i, option := range []string{"", "&dry_run"} {
+				a := s.Post(target+option, body).Want([]int{409, 200}[i])
 				require.Equal(t, "old", s.Get("/kv/p/user").String("value"))
 				require.EqualValues(t, c.withheld, a.Uint("withheld"))
 				require.Zero(t, a.Uint("updated"))
@@ -257,11 +252,11 @@ func TestASmallApplyWritesAllOrNothing(t *testing.T) {
 	}
 }
 
-func TestALargeApplyWritesAroundAConflict(t *testing.T) {
+func TestAPartialLargeApplyWritesAroundAConflict(t *testing.T) {
 	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	from := s.Put("/kv/p/0", "other").Index() - 1
-	a := s.Post(fmt.Sprint("/apply?prefix=p/&from=", from), manyItems(command.MaxOps+1, "")).Want(200)
+	a := s.Post(fmt.Sprint("/apply?prefix=p/&partial&from=", from), manyItems(command.MaxOps+1, "")).Want(200)
 	require.EqualValues(t, command.MaxOps, a.Uint("created"))
 	require.EqualValues(t, 1, a.Uint("conflicts"))
 }

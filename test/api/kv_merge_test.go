@@ -30,7 +30,7 @@ func TestMergeStoresItsPreviewOnAnyNode(t *testing.T) {
 		confirmed := fmt.Sprint(merge, "&merge_at=", preview.Uint("merge_at"))
 
 		nodes[0].Put("/kv/k", "BAD\nb\nunseen").Want(200)
-		require.EqualValues(t, 1, nodes[2].Post(confirmed, "").Want(200).Uint("conflicts"))
+		require.EqualValues(t, 1, nodes[2].Post(confirmed, "").Want(409, "withheld").Uint("conflicts"))
 		require.Equal(t, "BAD\nb\nunseen", nodes[0].Get("/kv/k").String("value"))
 
 		nodes[0].Put("/kv/k", "BAD\nb\nlater").Want(200)
@@ -64,12 +64,12 @@ func TestMergeSaysWhyItRefusesAKey(t *testing.T) {
 	} {
 		merge := editTwice(s, c.key, c.before, c.after, c.now)
 		newest := l.Published()
-		body := s.Post(merge, "").Want(200).Body
+		body := s.Post(merge, "").Want(409, "withheld").Body
 		result := rolledBack(t, body)
 		require.Contains(t, result.ConflictKeys[0].NotMerged, c.reason)
 		require.NotContains(t, string(body), "secret")
 		require.Equal(t, newest, l.Published())
-		require.Equal(t, result.Unparsable, s.Post(merge+"&no_verify", "").Want(200).Uint("reverted"))
+		require.Equal(t, result.Unparsable, s.Post(merge+"&no_verify", "").Uint("reverted"))
 	}
 	for _, query := range []string{"&merge&merge_at=2", "&merge&merge_at=9999", "&merge_at=5", "&no_verify"} {
 		s.Post(undoIndex(l.Published())+query, "").Want(400, "bad_request")
@@ -82,7 +82,7 @@ func TestMergeWritesAllKeysOrNone(t *testing.T) {
 	s.Post("/batch/set", `{"items":{"file":"a\nb\nc","plain":"good"}}`).Want(200)
 	merge := undoIndex(s.Post("/batch/set", `{"items":{"file":"A\nb\nc","plain":"bad","new":"1"}}`).Index()) + "&merge"
 	s.Post("/batch/set", `{"items":{"file":"A\nb\nC","new":"2"}}`).Want(200)
-	require.EqualValues(t, 2, s.Post(merge, "").Want(200).Uint("withheld"))
+	require.EqualValues(t, 2, s.Post(merge, "").Want(409, "withheld").Uint("withheld"))
 	s.Post(merge+"&partial", "").Want(200)
 	require.JSONEq(t, `{"kv":{"file":"a\nb\nC","plain":"good","new":"2"},"services":{}}`, string(s.Get("/export").Body))
 }
@@ -96,7 +96,7 @@ func TestMergeOfFlags(t *testing.T) {
 		s.Put(fmt.Sprint("/kv/k?flags=", c.before), "a\nb\nc").Want(200)
 		index := s.Put(fmt.Sprint("/kv/k?flags=", c.after), "A\nb\nc").Index()
 		s.Put(fmt.Sprint("/kv/k?flags=", c.now), "A\nb\nC").Want(200)
-		require.Equal(t, c.conflicts, s.Post(undoIndex(index)+"&merge", "").Want(200).Uint("conflicts"), c)
+		require.Equal(t, c.conflicts, s.Post(undoIndex(index)+"&merge", "").Uint("conflicts"), c)
 		require.Equal(t, c.want, s.Get("/kv/k").Uint("flags"), c)
 	}
 }
@@ -117,7 +117,7 @@ func TestMergeBoundsItsWork(t *testing.T) {
 	for i := range keys {
 		s.Put(fmt.Sprint("/kv/", i), "A\nb\n"+strings.Repeat("x", 500<<10)).Want(200)
 	}
-	result := rolledBack(t, s.Post(undoIndex(index)+"&merge", "").Want(200).Body)
+	result := rolledBack(t, s.Post(undoIndex(index)+"&merge", "").Want(409, "withheld").Body)
 	require.Len(t, result.ConflictKeys, 1)
 	require.Contains(t, result.ConflictKeys[0].NotMerged, "name fewer keys")
 }

@@ -121,7 +121,11 @@ func (r gitRepo) compareReverts(count int) {
 		compared++
 		want := r.revert(commit, later, paths)
 		result, err := r.node.Changes().Undo(r.t.Context(), client.UndoOptions{Index: index, Merge: true})
-		require.NoError(r.t, err)
+		if result.Conflicts == 0 {
+			require.NoError(r.t, err)
+		} else {
+			require.ErrorIs(r.t, err, client.ErrWithheld)
+		}
 		if want != nil {
 			clean++
 		}

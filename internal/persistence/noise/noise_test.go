@@ -16,6 +16,7 @@ type store struct {
 	*Detector
 	now     time.Duration
 	message string
+	change  uint64 // of the annotations
 	records map[string]*record.KV
 	changes []judged
 }
@@ -31,7 +32,7 @@ func newStore() *store { return &store{Detector: Load(nil, 0), records: map[stri
 func (s *store) write(author, key string, kv *record.KV) {
 	index := uint64(len(s.changes) + 1)
 	old := s.records[key]
-	annotation := &record.Annotation{Author: author, Time: s.now.Microseconds(), Message: s.message}
+	annotation := &record.Annotation{Author: author, Time: s.now.Microseconds(), Message: s.message, Change: s.change}
 	if kv != nil {
 		kv.Author, kv.Time, kv.CreateIndex, kv.ModifyIndex = author, annotation.Time, index, index
 	}
@@ -137,6 +138,15 @@ func TestWorkersThatWriteAKeyInTurnBecomeBusy(t *testing.T) {
 	s.put("ann", "k")
 	s.repeat(20, 0, func(string) { s.repeat(20, 5*time.Minute, func(worker string) { s.put(worker, "k") }) })
 	require.Equal(t, 2, s.quiet(), "the creation, and the end of its value")
+}
+
+func TestThePartsOfALargeChangeCountOnce(t *testing.T) {
+	s := newStore()
+	for _, write := range []func(author, key string){s.put, s.put, s.delete} {
+		s.change = uint64(len(s.changes) + 1)
+		s.repeat(500, time.Second, func(key string) { write("bob", key) })
+	}
+	require.Equal(t, 1500, s.quiet())
 }
 
 func TestPeopleMakeNoNoise(t *testing.T) {
