@@ -15,18 +15,22 @@ import (
 // activityChanges is the number of changes on a page of Activity.
 const activityChanges = 50
 
-// change is the effect of one log entry on the keys that the viewer may read.
+// change is the effect of one change, with all its parts, on the keys that the viewer may read.
 type change struct {
-	Index   uint64
-	Time    time.Time
-	By      author
-	Message string
-	Undoes  uint64
+	// Index names the change, and Newest is the index of the part that has the first of Keys.
+	// Links use Newest, because the history loses the oldest parts first.
+	Index, Newest uint64
+	Time          time.Time
+	By            author
+	Message       string
+	Undoes        uint64
+	// Unfinished is as in kv.LogEntry.
+	Unfinished bool
 	// Independent is as in kv.LogEntry. The viewer then selects the keys of an undo.
 	Independent bool
 	// Event describes a restore, a recovery or a drop of the history. Such a change has no keys.
 	Event string
-	// Keys are the first keys in byte order, and More counts the others.
+	// Keys are the first keys in the order of kv.Log, and More counts the others.
 	Keys []changedKey
 	More int
 	// InHistory is set if this node has the values before the change.
@@ -38,8 +42,10 @@ type change struct {
 // changedKey is one key of a change. Only the page of a change sets Diff and Undo.
 type changedKey struct {
 	Name, Kind string
-	Diff       []line
-	Undo       undoEffect
+	// Index is that of the part that has written the key.
+	Index uint64
+	Diff  []line
+	Undo  undoEffect
 	// ReadOnly is set if the viewer may not write the key.
 	ReadOnly bool
 }
@@ -58,14 +64,15 @@ func (ch change) mayUndo() bool {
 // changesOf converts a log for the templates.
 func changesOf(c *call, log kv.Log) (all []change) {
 	for i, e := range log.Changes {
-		if i == 0 || e.Index != log.Changes[i-1].Index {
+		if i == 0 || e.Name() != log.Changes[i-1].Name() {
 			all = append(all, change{
-				Index: e.Index, Time: e.Time, By: author(e.Author), Message: e.Message, Undoes: e.Undoes,
-				InHistory: !e.BeforeHistory, Independent: e.Independent,
+				Index: e.Name(), Newest: e.Index, Time: e.Time, By: author(e.Author), Message: e.Message,
+				Undoes: e.Undoes, Unfinished: e.Unfinished, InHistory: !e.BeforeHistory, Independent: e.Independent,
 			})
 		}
 		ch := &all[len(all)-1]
-		ch.Keys = append(ch.Keys, changedKey{Name: string(e.Key), Kind: e.Kind, ReadOnly: !mayWrite(c, string(e.Key))})
+		name := string(e.Key)
+		ch.Keys = append(ch.Keys, changedKey{Name: name, Kind: e.Kind, Index: e.Index, ReadOnly: !mayWrite(c, name)})
 		ch.More = e.Omitted
 	}
 	for i, ch := range all {
@@ -78,9 +85,11 @@ func changesOf(c *call, log kv.Log) (all []change) {
 // withEvents merges events into changes, the newest first.
 func withEvents(changes []change, events []wire.LogEvent) []change {
 	for _, e := range events {
-		changes = append(changes, change{Index: e.Index, Time: e.Time, By: author(e.Author), Event: e.Summary()})
+		changes = append(changes, change{
+			Index: e.Index, Newest: e.Index, Time: e.Time, By: author(e.Author), Event: e.Summary(),
+		})
 	}
-	slices.SortStableFunc(changes, func(a, b change) int { return cmp.Compare(b.Index, a.Index) })
+	slices.SortStableFunc(changes, func(a, b change) int { return cmp.Compare(b.Newest, a.Newest) })
 	return changes
 }
 

@@ -27,8 +27,8 @@ func (c *call) changeIndex() (uint64, error) {
 	return index, nil
 }
 
-// changePage shows one change, whatever filter has led to it, and what its undo would do. It has
-// values only with the parameter values.
+// changePage shows one change, whatever filter or part has led to it, and what its undo would do. It
+// has values only with the parameter values.
 func changePage(c *call) error {
 	index, err := c.changeIndex()
 	if err != nil {
@@ -37,24 +37,24 @@ func changePage(c *call) error {
 	if err := c.Ticket().Take(admission.Planned, maxForm); err != nil { // three versions of a key
 		return err
 	}
-	o := kv.LogOptions{Since: wire.Point{Index: index - 1}, After: c.get("after"), Limit: changeKeys}
+	o := kv.LogOptions{Change: index, After: c.get("after"), Limit: changeKeys}
 	isFirstPage := o.After == ""
 	if isFirstPage {
 		o.PerIndex = changeKeys // the undo needs the number of all keys
 	}
-	log, err := c.ui.svc.KV.Log(c.Context(), c.Caller(), c.readAt(index), o)
-	if err == nil && len(log.Changes) == 0 {
-		err = apierror.New("not_found", "index %d has changed no key that the token may read", index)
-	}
+	log, err := readChange(c, o)
 	if err != nil {
 		return c.ui.svc.KV.ExplainMissingChange(c.Context(), c.Caller(), index, err)
 	}
 	ch := changesOf(c, log)[0]
+	if slices.Contains(log.Parts, ch.Index) { // otherwise the history may have lost the first part
+		index = ch.Index
+	}
 	values := c.get("values")
 	if err := ch.compare(c, values != ""); err != nil {
 		return err
 	}
-	d := data{"Change": ch, "Values": values, "After": o.After}
+	d := data{"Change": ch, "Index": index, "Values": values, "After": o.After}
 	if isFirstPage {
 		incomplete, err := c.ui.svc.KV.NeedsPartialUndo(c.Context(), c.Caller(), c.readAt(index))
 		if err != nil {
@@ -67,35 +67,55 @@ func changePage(c *call) error {
 	d["HasEffect"] = ch.More > 0 || slices.ContainsFunc(ch.Keys, func(k changedKey) bool { return k.Undo.Writes })
 	if ch.More > 0 || log.Next != "" {
 		last := log.Changes[len(log.Changes)-1]
-		after := kv.LogCursor(index, last.Key)
+		after := kv.LogCursor(last.Index, last.Key)
 		d["MoreKeys"] = link("activity/change", "index", index, "values", values, "after", after)
 	}
-	return c.page("change", fmt.Sprint("Change at index ", index), d)
+	return c.page("change", fmt.Sprint("Change at index ", ch.Index), d)
+}
+
+// readChange returns a page of o.Change that is not empty. It reads the newest state, which has all
+// parts.
+func readChange(c *call, o kv.LogOptions) (kv.Log, error) {
+	// Before the history, the log would search all keys for their last writes.
+	v, _, err := c.ui.svc.Read(c.Context(), c.Caller(), c.readAt(o.Change))
+	if err != nil {
+		return kv.Log{}, err
+	}
+	v.Close()
+	log, err := c.ui.svc.KV.Log(c.Context(), c.Caller(), c.readAt(0), o)
+	if err == nil && len(log.Changes) == 0 {
+		err = apierror.New("not_found", "index %d has changed no key that the token may read", o.Change)
+	}
+	return log, err
 }
 
 // compare sets Undo of each key, and Diff if values is set.
 func (ch change) compare(c *call, values bool) error {
-	var views [3]service.View
-	for i, index := range [...]uint64{ch.Index - 1, ch.Index, 0} {
-		v, _, err := c.ui.svc.Read(c.Context(), c.Caller(), c.readAt(index))
-		if err != nil {
-			return err
+	views := map[uint64]service.View{} // by index; 0 = the newest
+	defer func() {
+		for _, v := range views {
+			v.Close()
 		}
-		defer v.Close()
-		views[i] = v
-	}
+	}()
 	for i := range ch.Keys {
 		key := &ch.Keys[i]
-		var versions [len(views)]*record.KV
-		for j, v := range views {
-			version, err := v.KV([]byte(key.Name))
+		var versions [3]*record.KV
+		for j, index := range [...]uint64{key.Index - 1, key.Index, 0} {
+			if _, isOpen := views[index]; !isOpen {
+				v, _, err := c.ui.svc.Read(c.Context(), c.Caller(), c.readAt(index))
+				if err != nil {
+					return err
+				}
+				views[index] = v
+			}
+			version, err := views[index].KV([]byte(key.Name))
 			if err != nil && !errors.Is(err, kv.ErrKeyNotFound) {
 				return err
 			}
 			versions[j] = version
 		}
 		before, after, now := versions[0], versions[1], versions[2]
-		last, err := views[2].Annotation(max(now.GetModifyIndex(), ch.Index))
+		last, err := views[0].Annotation(max(now.GetModifyIndex(), key.Index))
 		if err != nil {
 			return err
 		}
@@ -104,7 +124,7 @@ func (ch change) compare(c *call, values bool) error {
 			key.Undo.Text += " It was written again with the same value" + changedBy(now) + "."
 		}
 		if values {
-			key.Diff = diffVersions(before, after, len(ch.Keys), diffLink(key.Name, ch.Index-1, ch.Index))
+			key.Diff = diffVersions(before, after, len(ch.Keys), diffLink(key.Name, key.Index-1, key.Index))
 		}
 	}
 	return nil
@@ -177,7 +197,11 @@ func undoChange(c *call) error {
 	}
 	undone := result.Restored + result.Reverted + result.Deleted
 	if result.Conflicts+result.Skipped > 0 {
-		return c.render(http.StatusOK, "kept", data{"Undone": undone, "Result": result})
+		status := http.StatusOK
+		if result.WroteNothing() { // as in the API, and so in the audit log
+			status = http.StatusConflict
+		}
+		return c.render(status, "kept", data{"Undone": undone, "Result": result})
 	}
 	outcome := "undone"
 	if result.Incomplete {
@@ -186,6 +210,9 @@ func undoChange(c *call) error {
 		outcome = "undone for the selected keys"
 	}
 	notice := fmt.Sprintf("The change at index %d is %s. Keys changed back: %d.", index, outcome, undone)
+	if result.Unfinished {
+		notice += " The change was unfinished. If its command was still running, undo it again when that has ended."
+	}
 	return c.done(nil, "activity", notice+firstNames(result.Keys))
 }
 

@@ -69,7 +69,7 @@ function showProxyFailure(form, {status}) {
 }
 
 async function send(form) {
-  const slow = form.action.includes('/ui/backups/');
+  const slow = 'slow' in form.dataset || form.action.includes('/ui/backups/');
   const body = new URLSearchParams(new FormData(form));
   const url = new URL(needsReview(form) ? form.dataset.review : form.action, document.baseURI);
   // A node does not read the body of a refused form, so the audit log takes the name from the URL.
