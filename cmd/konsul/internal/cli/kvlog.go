@@ -1,11 +1,14 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -29,7 +32,8 @@ func kvLog(kv *kvFlags) *cobra.Command {
 		Short: "List what has changed, when, by whom and why",
 		Long: "List the newest changes, each with its index, time, author, message and first\n" +
 			"keys. 'kv show INDEX' prints the differences, and 'kv undo INDEX' reverts them.\n" +
-			"Restores, recoveries and drops of the history appear as events.\n\n" +
+			"A large change, such as an import, is listed once, where it ends. Restores,\n" +
+			"recoveries and drops of the history appear as events.\n\n" +
 			"The author is the name of the writer's token. On a cluster without tokens it is\n" +
 			"the writer's KONSUL_AUTHOR or user name, marked as unverified.\n\n" +
 			"Like the console, the log hides noise: writes that change nothing, and those of\n" +
@@ -56,6 +60,7 @@ func kvLog(kv *kvFlags) *cobra.Command {
 	cmd.Flags().IntVarP(&f.options.Limit, "limit", "n", 20, "print at most this many changes, up to 1000")
 	cmd.Flags().Var(pointFlag{&f.options.Since}, "since", "print the changes after "+pointHelp)
 	cmd.Flags().Var(pointFlag{&f.read.at}, "at", "print the changes up to "+pointHelp)
+	cmd.Flags().StringVar(&f.options.After, "after", "", "continue after the page that has printed this `cursor`")
 	cmd.Flags().BoolVarP(&f.diff, "diff", "p", false, "print how the values have changed")
 	registerStale(cmd, &f.read.stale)
 	return cmd
@@ -77,10 +82,10 @@ func (f *logFlags) complete(cmd *cobra.Command, args []string) error {
 	o.Group = true
 	o.Condense = !f.all && o.Key == ""
 	if index := f.read.at.Index; index > 0 { // unlike a state, a cursor may be before the history
-		o.After = number(index + 1)
+		o.After = cmp.Or(o.After, number(index+1))
 		f.read.at = client.Point{}
 	}
-	return notEmpty(cmd, "key", "author")
+	return notEmpty(cmd, "key", "author", "after")
 }
 
 // logJSON is a page of changes with the index of the state that was read.
@@ -89,11 +94,14 @@ type logJSON struct {
 	Index uint64 `json:"index"`
 	// Next is the value of --at for the next page. It replaces the cursor in Log.
 	Next uint64 `json:"next,omitempty"`
+	// After is that cursor, for --after. Unlike Next, it skips the older parts of a listed change.
+	After string `json:"after,omitempty"`
 }
 
 // nextAt returns the value of --at that continues a grouped log; 0 on its last page.
 func nextAt(log client.Log) uint64 {
-	index, _ := strconv.ParseUint(log.Next, 10, 64) // 0 if it is empty
+	position, _, _ := strings.Cut(log.Next, "~")
+	index, _ := strconv.ParseUint(position, 10, 64) // 0 if it is empty
 	return max(index, 1) - 1
 }
 
@@ -121,7 +129,7 @@ func (f *logFlags) printLog(cmd *cobra.Command, c *client.Client) error {
 		hintExactMatch(cmd, "author")
 	}
 	if f.json {
-		return printJSON(cmd.OutOrStdout(), logJSON{log, f.read.meta.Index, nextAt(log)})
+		return printJSON(cmd.OutOrStdout(), logJSON{log, f.read.meta.Index, nextAt(log), log.Next})
 	}
 	headers := logHeaders{events: log.Events}
 	for i, e := range log.Changes {
@@ -129,7 +137,7 @@ func (f *logFlags) printLog(cmd *cobra.Command, c *client.Client) error {
 		if err != nil {
 			return err
 		}
-		if i == 0 || e.Index != log.Changes[i-1].Index {
+		if i == 0 || e.Name() != log.Changes[i-1].Name() {
 			text = headers.begin(e) + text
 		}
 		if _, err := io.WriteString(cmd.OutOrStdout(), text); err != nil {
@@ -139,19 +147,25 @@ func (f *logFlags) printLog(cmd *cobra.Command, c *client.Client) error {
 	if _, err := io.WriteString(cmd.OutOrStdout(), headers.eventsFrom(0)); err != nil {
 		return err
 	}
-	f.printNotes(cmd.ErrOrStderr(), log)
+	f.printNotes(cmd, log)
 	return nil
 }
 
 // changeHeader returns the lines that begin a change. The message has its own line, so that it
 // cannot pass for an author or for the mark of an undo.
 func changeHeader(e client.LogEntry) string {
-	header := "change " + number(e.Index) + "  " + timeCell(e.Time)
+	header := "change " + number(e.Name()) + "  " + timeCell(e.Time)
 	if e.Author != "" {
 		header += "  by " + readable([]byte(e.Author))
 	}
 	if e.Undoes != 0 {
 		header += "  undo of " + number(e.Undoes)
+	}
+	if e.Index != e.Name() { // the state at the name lacks the later parts
+		header += "  (up to index " + number(e.Index) + ")"
+	}
+	if e.Unfinished {
+		header += "  (unfinished)"
 	}
 	if e.Independent {
 		header += "  (independent writes)"
@@ -163,6 +177,12 @@ func changeHeader(e client.LogEntry) string {
 		header += "\n    " + readable([]byte(e.Message))
 	}
 	return header + "\n"
+}
+
+// unfinishedNote says what the user can do about an unfinished change.
+func unfinishedNote(cmd *cobra.Command, change uint64) string {
+	return fmt.Sprintf("change %d is still being written, or was interrupted: "+
+		"repeat its command to complete it, or revert it with `%s`", change, undoCommand(cmd, change))
 }
 
 // entryText returns the lines for one key of a change. oldest is Log.OldestIndex.
@@ -209,9 +229,16 @@ func diffBeforeHistory(ctx context.Context, c *client.Client, e client.LogEntry,
 	return entryDiff(nil, after), nil
 }
 
-// printNotes says which changes a page lacks.
-func (f *logFlags) printNotes(w io.Writer, log client.Log) {
+// printNotes says which changes of a page are unfinished, and which ones it lacks.
+func (f *logFlags) printNotes(cmd *cobra.Command, log client.Log) {
+	w := cmd.ErrOrStderr()
 	var notes []string
+	for _, e := range log.Changes {
+		if e.Unfinished {
+			notes = append(notes, unfinishedNote(cmd, e.Name()))
+		}
+	}
+	notes = slices.Compact(notes)
 	if len(log.Noise) > 0 {
 		sources := wire.DescribeNoise(log.Noise, func(name string) string { return readable([]byte(name)) })
 		notes = append(notes, "repeated writes "+sources+" are hidden: --all shows them")
@@ -221,7 +248,10 @@ func (f *logFlags) printNotes(w io.Writer, log client.Log) {
 		notes = append(notes,
 			"the history is complete after index "+start+"; up to there "+wire.DescribeGap(log.OldestIndex, log.Events))
 	}
-	if at := nextAt(log); at > 0 {
+	// --at would list the older parts of a large change again, and --after would override it.
+	if at := nextAt(log); log.Next != "" && (log.Next != number(at+1) || cmd.Flags().Changed("after")) {
+		notes = append(notes, "for older changes, continue with --after "+wire.ShellQuote(log.Next))
+	} else if at > 0 {
 		notes = append(notes, "for older changes, continue with --at "+number(at))
 	}
 	if len(log.Changes) == 0 && len(log.Events) == 0 {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"net/http"
 	"slices"
 	"time"
 
@@ -23,7 +24,8 @@ func kvShow(f *kvFlags) *cobra.Command {
 		Short: "Print the differences of one change",
 		Long: "Print the time, the author and the message of a change from 'kv log', and the\n" +
 			"differences of all its keys that the token may read, or of the named ones.\n" +
-			"With --json, each key is one line.",
+			"The index of any part of a large change selects all its parts. With --json,\n" +
+			"each key is one line.",
 		Example:           "  konsul kv show 281\n  konsul kv show 281 app/config --json",
 		Args:              args(1, math.MaxInt),
 		ValidArgsFunction: cobra.NoFileCompletions,
@@ -35,7 +37,6 @@ func kvShow(f *kvFlags) *cobra.Command {
 			if slices.Contains(args, "") {
 				return usage(cmd, "a key is empty")
 			}
-			read.at = client.Point{Index: index}
 			return f.stream(cmd, "kv show "+number(index), func(c *client.Client) error {
 				p := changePrinter{cmd: cmd, client: c, index: index, read: read, json: f.json}
 				return p.run(args[1:])
@@ -53,8 +54,10 @@ type changePrinter struct {
 	index  uint64
 	read   readFlags
 	json   bool
-	// head is any entry of the change.
-	head    client.LogEntry
+	// head is the first entry of the change's newest part.
+	head client.LogEntry
+	// parts has the ascending indexes of the change's entries.
+	parts   []uint64
 	printed int // keys
 	// lost is set if the history lacks some keys of the change.
 	lost bool
@@ -66,11 +69,11 @@ type changePrinter struct {
 func (p *changePrinter) run(keys []string) error {
 	var named []client.LogEntry
 	for _, key := range keys {
-		e, err := p.find(key)
+		log, err := p.find(key)
 		if err != nil {
 			return err
 		}
-		named = append(named, e)
+		named = append(named, log.Changes[0])
 	}
 	err := p.printHeader()
 	switch {
@@ -86,20 +89,44 @@ func (p *changePrinter) run(keys []string) error {
 	return err
 }
 
-// log reads a page of the change's entries.
-func (p *changePrinter) log(o client.LogOptions) (client.Log, error) {
-	o.Since = client.Point{Index: p.index - 1}
-	return p.client.Changes().Log(p.cmd.Context(), o, p.read.options()...)
+// log reads a page of the log, up to an index; 0 = the newest.
+func (p *changePrinter) log(o client.LogOptions, at uint64) (client.Log, error) {
+	read := p.read
+	read.at = client.Point{Index: at}
+	return p.client.Changes().Log(p.cmd.Context(), o, read.options()...)
 }
 
-// find returns the change's entry for a key, or its first entry if key is empty.
-func (p *changePrinter) find(key string) (client.LogEntry, error) {
-	log, err := p.log(client.LogOptions{Key: key, Limit: 1})
+// logOfPart reads a page of the entries with one index.
+func (p *changePrinter) logOfPart(index uint64, o client.LogOptions) (client.Log, error) {
+	o.Since = client.Point{Index: index - 1}
+	return p.log(o, index)
+}
+
+// search returns a page with at most one entry of the change, and with its parts. It reads the index
+// itself first, which fails quickly if the history does not have it.
+func (p *changePrinter) search(key string) (client.Log, error) {
+	log, err := p.logOfPart(p.index, client.LogOptions{Key: key, Limit: 1})
+	log.Parts = []uint64{p.index}
+	if err != nil || (len(log.Changes) > 0 && log.Changes[0].Change == 0) {
+		return log, err
+	}
+	// Even if the index has no such key, another part may.
+	whole, err := p.log(client.LogOptions{Change: p.index, Key: key, Limit: 1}, 0)
+	failed, _ := errors.AsType[*client.Error](err)
+	if failed != nil && failed.Status == http.StatusBadRequest && len(log.Changes) == 0 {
+		return log, nil // the node is not upgraded yet, so there are no parts
+	}
+	return whole, err
+}
+
+// find is search for an entry that must exist: that of a key, or any if key is empty.
+func (p *changePrinter) find(key string) (client.Log, error) {
+	log, err := p.search(key)
 	if err != nil && !errors.Is(err, client.ErrCompacted) {
-		return client.LogEntry{}, err
+		return log, err
 	}
 	if len(log.Changes) > 0 && !log.Changes[0].BeforeHistory {
-		return log.Changes[0], nil
+		return log, nil
 	}
 	subject := "any key that you may read"
 	if key != "" {
@@ -114,7 +141,7 @@ func (p *changePrinter) find(key string) (client.LogEntry, error) {
 		reason = "this node's history no longer has a change of " + subject + " at this index"
 	}
 	text := fmt.Sprintf("kv show %d: %s; `konsul kv log` lists the changes", p.index, reason)
-	return client.LogEntry{}, &ExitError{
+	return client.Log{}, &ExitError{
 		Code: exit,
 		Err:  &explained{text: text, cause: &client.Error{Code: code, Op: -1}},
 	}
@@ -123,44 +150,72 @@ func (p *changePrinter) find(key string) (client.LogEntry, error) {
 // findEvent returns the event at the index. It reads the newest state, because the history may no
 // longer have that of the event.
 func (p *changePrinter) findEvent() (client.LogEvent, bool) {
-	read := p.read
-	read.at = client.Point{}
 	o := client.LogOptions{Since: client.Point{Index: p.index - 1}, After: number(p.index + 1), Limit: 1}
-	log, err := p.client.Changes().Log(p.cmd.Context(), o, read.options()...)
+	log, err := p.log(o, 0)
 	if err != nil || len(log.Events) == 0 {
 		return client.LogEvent{}, false
 	}
 	return log.Events[0], true
 }
 
-func (p *changePrinter) printHeader() (err error) {
-	p.head, err = p.find("")
-	if err == nil && !p.json {
+func (p *changePrinter) printHeader() error {
+	log, err := p.find("")
+	if err != nil {
+		return err
+	}
+	p.head, p.parts = log.Changes[0], log.Parts
+	if log.Incomplete && !slices.Contains(p.parts, p.head.Name()) { // the history begins among the parts
+		p.lost = true
+	} else {
+		p.index = p.head.Name()
+	}
+	if !p.json {
 		_, err = io.WriteString(p.cmd.OutOrStdout(), changeHeader(p.head))
 	}
 	return err
 }
 
-// printAll reads a diff, which has many keys in each response. But a diff fails if the change has
-// lost keys, and is empty if it has written the same values again. The log then has the keys.
+// printAll reads diffs, which have many keys in each response. But they are empty if the change has
+// written the same values again. The log then has the keys.
 func (p *changePrinter) printAll() error {
+	collectRarely()
+	for _, printPart := range []func(uint64) error{p.printDiff, p.printLog} {
+		for _, index := range p.parts {
+			if err := printPart(index); err != nil {
+				return err
+			}
+		}
+		if p.printed > 0 {
+			break
+		}
+	}
+	return nil
+}
+
+// printDiff prints the differences of one part. If it has lost keys, the log has the others.
+func (p *changePrinter) printDiff(index uint64) error {
 	var options []client.ReadOption
 	if p.read.stale {
 		options = append(options, client.Stale())
 	}
-	o := client.DiffOptions{From: client.Point{Index: p.index - 1}, To: p.read.at, Values: true}
+	o := client.DiffOptions{From: client.Point{Index: index - 1}, To: client.Point{Index: index}, Values: true}
 	printPage := func(page client.DiffPage) error {
 		p.differs = p.differs || len(page.Differences) > 0
-		return p.print(page.Differences...)
+		return p.print(index, page.Differences...)
 	}
-	collectRarely()
+	before := p.printed
 	err := p.client.Changes().Diff(p.cmd.Context(), o, printPage, options...)
-	p.lost = errors.Is(err, client.ErrCompacted)
-	if p.printed > 0 || (err != nil && !p.lost) {
+	if p.printed > before || !errors.Is(err, client.ErrCompacted) {
 		return err
 	}
+	p.lost = true
+	return p.printLog(index)
+}
+
+// printLog prints the keys of one part, and reads the values of each separately.
+func (p *changePrinter) printLog(index uint64) error {
 	for after := ""; ; {
-		log, err := p.log(client.LogOptions{After: after})
+		log, err := p.logOfPart(index, client.LogOptions{After: after})
 		if err == nil {
 			err = p.printEntries(log.Changes)
 		}
@@ -175,7 +230,7 @@ func (p *changePrinter) printEntries(entries []client.LogEntry) error {
 	for _, e := range entries {
 		d, err := readDifference(p.cmd.Context(), p.client, e)
 		if err == nil {
-			err = p.print(d)
+			err = p.print(e.Index, d)
 		}
 		if err != nil {
 			return err
@@ -192,8 +247,10 @@ type shownKeyJSON struct {
 	Author  string    `json:"author,omitempty"`
 	Message string    `json:"message,omitempty"`
 	Undoes  uint64    `json:"undoes,omitempty"`
-	// Independent is as in client.LogEntry.
-	Independent bool `json:"independent,omitempty"`
+	// These three are as in client.LogEntry.
+	Change      uint64 `json:"change,omitempty"`
+	Unfinished  bool   `json:"unfinished,omitempty"`
+	Independent bool   `json:"independent,omitempty"`
 	// Incomplete is set if the history lacks other keys of the change.
 	Incomplete bool   `json:"incomplete,omitempty"`
 	Kind       string `json:"kind"`
@@ -202,12 +259,14 @@ type shownKeyJSON struct {
 	After  *client.Entry `json:"after,omitempty"`
 }
 
-func (p *changePrinter) print(differences ...client.Difference) (err error) {
+func (p *changePrinter) print(index uint64, differences ...client.Difference) (err error) {
 	w := bufio.NewWriterSize(p.cmd.OutOrStdout(), outputBuffer)
 	for _, d := range differences {
 		if p.json {
 			err = printJSON(w, shownKeyJSON{
-				Index:       p.index,
+				Index:       index,
+				Change:      p.head.Change,
+				Unfinished:  p.head.Unfinished,
 				Time:        p.head.Time,
 				Author:      p.head.Author,
 				Message:     p.head.Message,
@@ -242,6 +301,8 @@ func (p *changePrinter) printNotes(keys []string) {
 		fmt.Fprint(w, "\nthe history has lost the other keys of this change")
 	}
 	switch {
+	case p.head.Unfinished && !p.lost:
+		fmt.Fprintln(w, "\n"+unfinishedNote(p.cmd, p.index))
 	case !p.differs && p.expires:
 		fmt.Fprintln(w, "\nthe keys above are the same as before or expire later, so there is nothing to revert")
 	case !p.differs:
