@@ -60,6 +60,7 @@ func check(journal []Applied, h *history) []problem {
 		c.checkLeave(l)
 	}
 	c.checkRestores()
+	c.checkReturns(journal)
 	c.checkRestoreClocks(journal)
 	c.checkPast(h)
 	for _, r := range h.reads {

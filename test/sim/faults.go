@@ -56,6 +56,7 @@ var faultKinds = []faultKind{
 	{name: "drop-prefix", cause: (*run).dropPrefix},
 	{name: "damage-history", cause: (*run).damageHistory},
 	{name: "restore", cause: (*run).backupOrRestore},
+	{name: "take-back", cause: (*run).restoreOrTakeBack},
 	{name: "bucket", cause: (*run).disturbBucket},
 }
 

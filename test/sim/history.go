@@ -29,6 +29,9 @@ type history struct {
 	// of WatchKey.
 	states    []*prefixStates
 	keyStates []*keyStates
+	// restores has those that were acknowledged, and returns the requests that take them back.
+	restores []acknowledgedRestore
+	returns  []restoreReturn
 	// limits and damaged, the ids of the nodes with a damaged file, explain a loss of the past.
 	limits  HistoryLimits
 	damaged []string

@@ -229,6 +229,7 @@ func (r *run) backupOrRestore(m *member) {
 	req := request{method: http.MethodPut, target: "/snapshot", body: backup.body}
 	r.operate(m, fmt.Sprint("restore the backup of index ", backup.index), req, func(c *call) {
 		r.history.addWrite(&write{identity: restoreIdentity(backup.index), attempts: []*call{c}})
+		r.noteRestore(c)
 	})
 }
 
