@@ -23,7 +23,7 @@ func (c *Client) Backups() Backups { return Backups{c} }
 type (
 	// BackupInfo is the header of a backup.
 	BackupInfo = wire.BackupInfo
-	// Backup is a backup in a node's backup directory.
+	// Backup is a backup in a node's backup directory, or a state that a restore has replaced.
 	Backup = wire.Backup
 	// BackupList is the result of Backups.List.
 	BackupList = wire.BackupList
@@ -91,7 +91,8 @@ func (b Backups) List(ctx context.Context) (BackupList, error) {
 }
 
 // Restore replaces the cluster's data by a backup in a node's backup directory, or by a full
-// one and its increments, in order. Only the context bounds its time.
+// one and its increments, in order. With the path of RestoreResult.Replaced, it takes that restore
+// back. Only the context bounds its time.
 //
 // During another restore the error is ErrOverloaded. Restore does not wait for that one, because it
 // would then erase the writes that were acknowledged in between.

@@ -21,8 +21,9 @@ const saveStep = 20 << 20
 // openKeeper is called before other members can connect.
 func (s *Store) openKeeper() (err error) {
 	s.keeper, err = replaced.Open(replaced.Options{
-		DB:   s.db,
-		Keys: s.files.Keys,
+		DataDir: s.cfg.dir(),
+		DB:      s.db,
+		Keys:    s.files.Keys,
 		// It may use the minimum, because it then frees a whole engine.
 		CheckSpace: func() error { return s.disk.FitsAboveReserve("saving the replaced state", saveStep) },
 		Switching:  (&switchWatch{node: s.node}).switching,
@@ -72,17 +73,14 @@ func (s *Store) FindReplaced(ctx context.Context, restore uint64) (ReplacedState
 }
 
 // OpenReplaced returns the state of FindReplaced as an unencrypted backup, which can be read until
-// ctx ends. It waits until the state is saved. Errors: backup.ErrNotFound, ErrNotReady.
+// ctx ends. It waits until the state is saved. Errors: backup.ErrNotFound, and those of View.
 func (s *Store) OpenReplaced(ctx context.Context, restore uint64) (io.ReadSeeker, error) {
-	if err := s.usable(); err != nil {
+	if err := s.backups.awaitBackupState(ctx, false); err != nil { // this node must know every drop
 		return nil, err
 	}
-	if _, _, hasLeader := s.Leader(); hasLeader { // without one, the state can still be downloaded
-		reading, cancel := context.WithTimeout(ctx, s.cfg.RequestTimeout)
-		defer cancel()
-		if err := s.catchUp(reading, nil); err != nil { // this node must know every drop
-			return nil, err
-		}
+	state, err := s.keeper.Open(ctx, restore)
+	if err != nil {
+		return nil, err
 	}
-	return s.keeper.Open(ctx, restore)
+	return state, nil
 }

@@ -332,10 +332,11 @@ func TestADropDuringTheSaveLeavesNoFile(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		saving, proceed := make(chan struct{}), make(chan struct{})
 		n := raftstoretest.New(t, 1, func(_ int, cfg *raftstore.Config) {
-			cfg.Logger = hookedLogger{cfg.Logger, map[string]func(){"saved the data that a restore has replaced": func() {
+			hooks := map[string]func(){"saved the data that a restore has replaced": func() {
 				close(saving) // the file has its name, and the old engine is still held
 				<-proceed
-			}}}
+			}}
+			cfg.Logger = hookedLogger{cfg.Logger, hooks}
 		}).Leader()
 		pausedRestore(t, n, func() {})
 		<-saving

@@ -159,6 +159,7 @@ func (s *Server) serviceConfig() service.Config {
 		about.PersistenceType = config.TypeBadger
 		about.RaftDir = datadir.LogDir(dir)
 		about.SnapshotDir = datadir.SnapshotDir(dir)
+		about.ReplacedDir = datadir.ReplacedDir(dir)
 	}
 	return service.Config{
 		ACL:              s.cfg.ACL.Enabled,

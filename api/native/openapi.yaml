@@ -2820,11 +2820,14 @@ components:
         services: {$ref: "#/components/schemas/Count"}
     BackupFile:
       type: object
+      description: "A file in the backup directory or, with `replaced_by`, a state that a restore has replaced."
       required: [path, size_bytes, index, cluster_id, created_at, keys, services]
       properties:
         <<: *backupHeader
         path: {type: string}
-        size_bytes: {type: integer, format: int64}
+        size_bytes: {type: integer, format: int64, description: It is 0 while a replaced state is being saved.}
+        replaced_by: {$ref: "#/components/schemas/Index"}
+        expires_at: {type: string, format: date-time, description: When a replaced state is removed at the latest.}
     BackupSaved:
       type: object
       required: [message, path, size_bytes, duration_ms, sha256, index, cluster_id, created_at, keys, services]
@@ -2872,7 +2875,7 @@ components:
         size_bytes: {type: integer, format: int64}
         broken: {type: boolean, description: The increments follow a missing file.}
     BackupPaths:
-      description: One full backup, or a full backup and its increments in order.
+      description: One full backup or replaced state, or a full backup and its increments in order.
       oneOf: [{type: string}, {type: array, minItems: 1, maxItems: 1000, items: {type: string}}]
     RestoreRequest:
       type: object
@@ -2891,6 +2894,7 @@ components:
         total_bytes: {type: integer, format: int64, description: "The size of the backup, rounded up to 512 KiB."}
     RestoreResult:
       type: object
+      description: "To take the restore back, restore the path of `replaced` with the same `with_acl`."
       required: [message, duration_ms, index, backup, acl]
       properties:
         message: {type: string}
@@ -2900,6 +2904,7 @@ components:
         dry_run: {type: boolean, description: "Nothing was restored, and `index` is 0."}
         backup: {$ref: "#/components/schemas/BackupHeader"}
         acl: {$ref: "#/components/schemas/RestoredAcl"}
+        replaced: {$ref: "#/components/schemas/BackupFile"}
     RestoredAcl:
       type: object
       description: The numbers of tokens and policies in the backup, and whether they were restored.

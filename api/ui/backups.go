@@ -27,6 +27,7 @@ func backupsPage(c *call) error {
 		return err
 	}
 	slices.Reverse(list.Backups)
+	slices.SortStableFunc(list.Backups, func(a, b wire.Backup) int { return b.CreatedAt.Compare(a.CreatedAt) })
 	if list.Destination != nil {
 		slices.Reverse(list.Destination.Ranges)
 	}
@@ -93,6 +94,9 @@ func restore(c *call) error {
 	note := "The backup is restored."
 	if result.ACL.Tokens+result.ACL.Policies > 0 {
 		note += " Its tokens and policies are not: konsul backup restore --with-acl restores them."
+	}
+	if path := result.Replaced.Path; path != "" {
+		note += " To take it back, restore " + path + "."
 	}
 	return c.done(err, "backups", note)
 }

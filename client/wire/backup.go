@@ -18,19 +18,24 @@ type BackupInfo struct {
 	Services  uint64    `json:"services"`
 }
 
-// Backup is a backup in a node's backup directory.
+// Backup is a backup in a node's backup directory, or a state that a restore has replaced.
 type Backup struct {
-	Path      string `json:"path"`
-	SizeBytes int64  `json:"size_bytes"`
+	Path string `json:"path"`
+	// SizeBytes is 0 while a replaced state is being saved. Its counts are estimates until then.
+	SizeBytes int64 `json:"size_bytes"`
 	BackupInfo
+	// ReplacedBy and ExpiresAt are set only for a replaced state: the index of its restore, and the
+	// time at which it is removed at the latest. Every node accepts its Path in a restore.
+	ReplacedBy uint64    `json:"replaced_by,omitzero"`
+	ExpiresAt  time.Time `json:"expires_at,omitzero"`
 }
 
 // BackupList is the response to GET /backups.
 type BackupList struct {
 	// Node is the id of the node that has the files.
 	Node string `json:"node,omitzero"`
-	// Backups are the files in the backup directory, the oldest first, without scheduled
-	// increments.
+	// Backups are the replaced states that the node keeps, and then the files in the backup
+	// directory without scheduled increments. In each group the oldest is first.
 	Backups []Backup `json:"backups"`
 	// Unreadable are the files there that are damaged, or have another key or an unknown format.
 	Unreadable []UnreadableBackup `json:"unreadable,omitempty"`
@@ -136,6 +141,9 @@ type RestoreResult struct {
 	Index  uint64      `json:"index"`
 	Backup BackupInfo  `json:"backup"`
 	ACL    RestoredACL `json:"acl"`
+	// Replaced is the state before the restore. To take the restore back, restore its Path with the
+	// same WithACL. It is zero for a dry run, and if no member that responds keeps the state.
+	Replaced Backup `json:"replaced,omitzero"`
 }
 
 // RestoredACL describes the tokens and policies of a restored backup.

@@ -31,6 +31,7 @@ import (
 //	raft/            the log (package raftlog)
 //	snapshots/       Raft snapshots (package raftstore)
 //	engine/          the engine (packages store and history)
+//	engine/replaced/ the states that restores have replaced (package replaced)
 //	skip-trial/      the temporary engine of `konsul cluster recover --skip`
 const (
 	lockFile        = "LOCK"
@@ -55,6 +56,9 @@ func LogDir(dir string) string { return filepath.Join(dir, LogName) }
 
 // SnapshotDir is the directory of the Raft snapshots in the data directory dir.
 func SnapshotDir(dir string) string { return filepath.Join(dir, SnapshotName) }
+
+// ReplacedDir is the directory of the states that restores have replaced, in the data directory.
+func ReplacedDir(dir string) string { return filepath.Join(dir, engineName, "replaced") }
 
 // TrialDir is the directory of a temporary engine in the data directory dir. Sweep removes it.
 func TrialDir(dir string) string { return filepath.Join(dir, trialName) }

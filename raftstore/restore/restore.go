@@ -116,11 +116,11 @@ func (r *Restorer) Restore(ctx context.Context, src snapshot.Source, c Choices) 
 		return 0, err
 	}
 	defer r.enter(done)
-	if err := r.checkMembersSpace(ctx, SpaceNeeded(c.Footer)); err != nil {
+	if err := r.checkMembersSpace(ctx, OwnSpaceNeeded(c.Footer), SpaceNeeded(c.Footer)); err != nil {
 		return 0, err
 	}
 	p := newProposer(id, r.NodeID, c, r.retry)
-	p.checkSpace = r.checkMembersSpace
+	p.checkSpace = func(ctx context.Context, s Space) error { return r.checkMembersSpace(ctx, s, s) }
 	p.enter = r.enter
 	p.warn = r.Logger.Warn
 	index, err := p.run(ctx, statecheck.Backup(src))

@@ -45,6 +45,8 @@ type Config struct {
 	// RaftDir, SnapshotDir and BackupDir are the directories whose sizes the health report has;
 	// empty = none.
 	RaftDir, SnapshotDir, BackupDir string
+	// ReplacedDir has the states that restores have replaced. They count as snapshots.
+	ReplacedDir string
 	// MoveTo is the data directory that a node in memory can move to; empty on any other node.
 	MoveTo string
 

@@ -216,15 +216,22 @@ func (a *Admin) Collectors() []prometheus.Collector {
 		Name: "konsul_build_info", Help: "Always 1; the labels have the version.",
 		ConstLabels: prometheus.Labels{"version": cfg.Version, "goversion": runtime.Version()},
 	}, func() float64 { return 1 })}
-	dirs := map[string]string{"raft": cfg.RaftDir, "snapshots": cfg.SnapshotDir, "backups": cfg.BackupDir}
-	for kind, dir := range dirs {
-		if dir == "" {
+	dirs := map[string][]string{
+		"raft": {cfg.RaftDir}, "snapshots": {cfg.SnapshotDir, cfg.ReplacedDir}, "backups": {cfg.BackupDir},
+	}
+	for kind, paths := range dirs {
+		if paths[0] == "" {
 			continue
 		}
 		all = append(all, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Name: "konsul_persistence_database_size_bytes", Help: mvcc.DatabaseSizeHelp,
 			ConstLabels: prometheus.Labels{"type": kind},
-		}, func() float64 { return float64(filesys.Usage(dir)) }))
+		}, func() (size float64) {
+			for _, dir := range paths {
+				size += float64(filesys.Usage(dir))
+			}
+			return size
+		}))
 	}
 	return all
 }

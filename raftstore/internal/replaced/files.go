@@ -28,11 +28,8 @@ type files interface {
 	remove(restore uint64) error
 }
 
-// The files are engine/replaced/RESTORE.snap in the data directory.
-const (
-	dirName   = "replaced"
-	extension = ".snap"
-)
+// extension follows the index of the restore in the name of a file.
+const extension = ".snap"
 
 type diskFiles struct {
 	path string
@@ -40,8 +37,7 @@ type diskFiles struct {
 	log  hclog.Logger
 }
 
-func openDiskFiles(engineRoot string, keys *encryption.FileKeys, log hclog.Logger) (*diskFiles, error) {
-	path := filepath.Join(engineRoot, dirName)
+func openDiskFiles(path string, keys *encryption.FileKeys, log hclog.Logger) (*diskFiles, error) {
 	dir, err := backup.New(path)
 	if err != nil {
 		return nil, err
@@ -142,8 +138,11 @@ func (m *memoryFiles) save(restore uint64, stream backup.Stream) (backup.Saved, 
 
 func (m *memoryFiles) read(restore uint64, fn func(*io.SectionReader) error) error {
 	m.mu.Lock()
-	file := m.all[restore]
+	file, found := m.all[restore]
 	m.mu.Unlock()
+	if !found {
+		return fs.ErrNotExist
+	}
 	return fn(io.NewSectionReader(bytes.NewReader(file), 0, int64(len(file))))
 }
 

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"strings"
 	"time"
 
@@ -96,6 +97,9 @@ func (k *Keeper) ownPage(restore uint64, offset int64) (page []byte, err error) 
 		_, err := io.ReadFull(io.NewSectionReader(file, offset, pageSize), page)
 		return err
 	})
+	if errors.Is(err, fs.ErrNotExist) { // it was removed meanwhile
+		return nil, errNotKept
+	}
 	return page, err
 }
 
@@ -172,7 +176,7 @@ func (k *Keeper) Open(ctx context.Context, restore uint64) (*io.SectionReader, e
 			return io.NewSectionReader(&pages{read: read}, 0, found.State.Size), nil
 		}
 		if err := sleep.For(ctx, savedPoll); err != nil {
-			return nil, fmt.Errorf("%w: waiting until the state before the restore is saved: %w", status.ErrNotReady, err)
+			return nil, fmt.Errorf("%w: the state before the restore is not saved yet: %w", status.ErrNotReady, err)
 		}
 	}
 }

@@ -26,6 +26,7 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/store"
 	"github.com/neogan74/konsul/internal/security/encryption"
 	"github.com/neogan74/konsul/internal/snapshot"
+	"github.com/neogan74/konsul/raftstore/datadir"
 )
 
 // A node keeps the states of the last MaxStates restores, each for Retention.
@@ -52,7 +53,8 @@ func (s State) Expires() time.Time { return time.Unix(0, s.Header.CreatedAt).Add
 
 // Options are the parts of a node that a Keeper uses.
 type Options struct {
-	DB *mvcc.DB
+	DataDir string // "" = in memory
+	DB      *mvcc.DB
 	// Keys encrypt the files; nil for none.
 	Keys *encryption.FileKeys
 	// CheckSpace returns an error if the disk has no space for the next part of a file.
@@ -86,8 +88,8 @@ type Keeper struct {
 func Open(o Options) (*Keeper, error) {
 	k := &Keeper{o: o, working: semaphore.NewWeighted(1), saved: map[uint64]State{}}
 	k.files = &memoryFiles{all: map[uint64][]byte{}}
-	if root := o.DB.Store().Root(); root != "" {
-		disk, err := openDiskFiles(root, o.Keys, o.Logger)
+	if o.DataDir != "" {
+		disk, err := openDiskFiles(datadir.ReplacedDir(o.DataDir), o.Keys, o.Logger)
 		if err == nil {
 			k.saved, err = disk.load()
 		}
@@ -115,7 +117,9 @@ func (k *Keeper) List() ([]State, error) {
 	if err != nil {
 		return nil, err
 	}
-	maps.DeleteFunc(all, func(restore uint64, s State) bool { return restore < dropped || time.Now().After(s.Expires()) })
+	maps.DeleteFunc(all, func(restore uint64, s State) bool {
+		return restore < dropped || time.Now().After(s.Expires())
+	})
 	list := slices.SortedFunc(maps.Values(all), func(a, b State) int { return cmp.Compare(a.Restore, b.Restore) })
 	return list[max(len(list)-MaxStates, 0):], nil
 }
@@ -240,7 +244,8 @@ func (k *Keeper) save(ctx context.Context, h *store.Held) error {
 	switch {
 	case errors.Is(err, errNotKept):
 	case errors.Is(err, store.ErrCorrupt):
-		k.o.Logger.Error("the data that a restore has replaced is lost on this node", "restore", h.Restore, "error", err)
+		k.o.Logger.Error("the data that a restore has replaced is lost on this node",
+			"restore", h.Restore, "error", err)
 	case err != nil:
 		return err
 	default:

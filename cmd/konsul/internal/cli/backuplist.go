@@ -16,8 +16,8 @@ func backupList(f *kvFlags, keys *keyFile) *cobra.Command {
 		Use:   "list [SOURCE]",
 		Short: "List the backups of a node, a directory or a bucket",
 		Long: "List the times that a restore can reach from SOURCE, which is a directory or\n" +
-			"s3://BUCKET/PREFIX. Without SOURCE, list the node's backup directory and its\n" +
-			"scheduled backups.\n\n" +
+			"s3://BUCKET/PREFIX. Without SOURCE, list the node's backup directory, its\n" +
+			"scheduled backups, and the data that restores have replaced (before-restore-*).\n\n" +
 			"The list shows missing files. To find damaged files, use `konsul backup\n" +
 			"verify`.",
 		Example: "  konsul backup list\n" +

@@ -31,7 +31,7 @@ func TestARestoreShowsEachPhaseOnce(t *testing.T) {
 			case <-shown:
 			case <-r.Context().Done():
 			}
-			io.WriteString(w, `{"index":10}`)
+			io.WriteString(w, `{"index":10,"replaced":{"path":"before-restore-10"}}`)
 			return
 		}
 		select {
@@ -45,7 +45,8 @@ func TestARestoreShowsEachPhaseOnce(t *testing.T) {
 	require.Zero(t, o.code, o.stderr)
 	require.Regexp(t,
 		`^Writes pause .*\nThe history ends.*\n(checking on the node: \d+ s\n)+(copying to all nodes: 1.0 MiB.*\n)+`+
-			`(verifying .*25 %.*\n)+(building .*50 %.*\n)+(saving snapshots .*\n)+$`, o.stderr)
+			`(verifying .*25 %.*\n)+(building .*50 %.*\n)+(saving snapshots .*\n)+`+
+			`undo: konsul backup restore --on-node before-restore-10 --http-addr .*\n$`, o.stderr)
 }
 
 func TestARestoreWithoutAResponseNamesTheWrongPort(t *testing.T) {

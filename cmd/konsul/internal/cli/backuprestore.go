@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/backup"
 	"github.com/neogan74/konsul/internal/security/encryption"
 	"github.com/neogan74/konsul/internal/snapshot"
@@ -22,7 +23,7 @@ import (
 // duration is from "Large values" in bench/README.md.
 const (
 	restoreEffects = "Writes pause while the nodes switch to the backup: about 5 to 8 s for 250 MB.\n" +
-		"The history ends, so you cannot undo the restore or any earlier change.\n"
+		"The history ends. For 7 days you can return to the replaced data as a whole.\n"
 	gentlerWays = "To bring back only some keys, without these effects, use `konsul kv rollback`\n" +
 		"or `konsul kv apply --prefix PREFIX --backup FILE`.\n"
 )
@@ -40,6 +41,8 @@ func backupRestore(f *kvFlags, keys *keyFile, offline LocalNode) *cobra.Command 
 			"also name files: a full backup, and then its increments in order. See\n" +
 			"docs/guides/restore.md.\n\n" +
 			restoreEffects + gentlerWays + "\n" +
+			"A restore prints the command that takes it back, which works through any node.\n" +
+			"The nodes keep the data of the last five restores, unless you drop the history.\n\n" +
 			"The command verifies all files, shows the backup's age, origin and number of\n" +
 			"keys beside the cluster, and asks for confirmation. So scripts need --yes.\n" +
 			"--dry-run stops before the question. Temporary copies are in TMPDIR. The\n" +
@@ -103,9 +106,10 @@ func backupRestore(f *kvFlags, keys *keyFile, offline LocalNode) *cobra.Command 
 	}
 	in.register(cmd)
 	cmd.Flags().BoolVar(&yes, "yes", false, "replace the cluster's data without asking")
-	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "verify the backup, show it beside the cluster, and change nothing")
+	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false,
+		"verify the backup, show it beside the cluster, and change nothing")
 	cmd.Flags().BoolVar(&o.WithACL, "with-acl", false, "also replace tokens and policies by those in the backup")
-	cmd.Flags().BoolVar(&onNode, "on-node", false, "FILEs are names in the node's backup directory")
+	cmd.Flags().BoolVar(&onNode, "on-node", false, "FILEs are paths that 'konsul backup list' shows")
 	if offline != nil {
 		cmd.Flags().StringVar(&dataDir, "data-dir", "", "fill this empty data directory instead, without a node")
 		cmd.Flags().StringVar(&nodeID, "node-id", "",
@@ -192,8 +196,16 @@ func explainRestore(err error) error {
 }
 
 func (f *kvFlags) restored(cmd *cobra.Command, r client.RestoreResult) error {
+	undo := undoOfRestore(cmd, r)
+	if undo == "" {
+		fmt.Fprintln(cmd.ErrOrStderr(), "konsul: warning: the node names no copy of the replaced data, "+
+			"as in earlier versions: look for one with `konsul backup list` on each member")
+	}
 	if f.json {
-		return printJSON(cmd.OutOrStdout(), r)
+		return printJSON(cmd.OutOrStdout(), struct {
+			client.RestoreResult
+			Undo string `json:"undo,omitzero"`
+		}{r, undo})
 	}
 	fmt.Fprintf(cmd.OutOrStdout(), "restored: the data is that of %s; it starts at index %d\n",
 		describeState(r.Backup.Index, r.Backup.ClusterID, r.Backup.CreatedAt), r.Index)
@@ -207,7 +219,22 @@ func (f *kvFlags) restored(cmd *cobra.Command, r client.RestoreResult) error {
 			"the cluster keeps its own. To replace them, repeat the command with --with-acl.\n",
 			acl.Tokens, acl.Policies)
 	}
+	if undo != "" {
+		fmt.Fprintln(cmd.ErrOrStderr(), "undo:", undo)
+	}
 	return nil
+}
+
+// undoOfRestore returns the command that takes a restore back; "" if there is none.
+func undoOfRestore(cmd *cobra.Command, r client.RestoreResult) string {
+	if r.Replaced.Path == "" {
+		return ""
+	}
+	command := "konsul backup restore --on-node " + wire.ShellQuote(r.Replaced.Path)
+	if r.ACL.Restored {
+		command += " --with-acl"
+	}
+	return command + connectionFlags(cmd)
 }
 
 // backupHead is enough bytes to recognize a backup, or to explain what a file is instead.

@@ -20,7 +20,8 @@ func clusterCompact(f *kvFlags) *cobra.Command {
 		Long: "Free disk space on one member, or on all members in turn, while they keep\n" +
 			"serving. Old values stay in the history unless you pass --drop-history.\n\n" +
 			"Dropping the history needs a leader, and applies to all members even if you name\n" +
-			"one. Earlier changes cannot be undone afterwards. To remove a leaked value, first\n" +
+			"one. Earlier changes cannot be undone afterwards. Even with --prefix, earlier\n" +
+			"restores cannot be taken back either. To remove a leaked value, first\n" +
 			"overwrite or delete its key, and then drop only the history of its --prefix.\n" +
 			"That needs write on all keys with the prefix. The command says how many changes\n" +
 			"it has removed, and 'kv log' shows the drop.\n\n" +
@@ -71,7 +72,8 @@ func confirmDrop(cmd *cobra.Command, clusterID, prefix string) error {
 	}
 	if interactive(cmd) {
 		fmt.Fprintf(cmd.ErrOrStderr(),
-			"This drops %s on all members of cluster %s. Earlier changes cannot be undone afterwards.\n",
+			"This drops %s on all members of cluster %s. Earlier changes cannot be undone afterwards.\n"+
+				"It also removes all data that restores have replaced.\n",
 			what, clusterID)
 	}
 	return Confirm(cmd, cmd.ErrOrStderr())
