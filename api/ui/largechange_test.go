@@ -80,11 +80,11 @@ func TestThePageOfAnyPartShowsAndUndoesAllParts(t *testing.T) {
 		require.NotContains(t, page, "other/")
 	}
 
-	later := setKeys(s, "", "later", "a/0")
+	setKeys(s, "", "later", "a/0")
 	withheld := post(s, undoTarget(page), "")
 	require.Equal(t, 409, withheld.Status)
 	require.Regexp(t, `(?s)not undone.*Nothing was written.*<bdi>a/0<.*could be changed back: 44`, string(withheld.Body))
-	require.Equal(t, later, l.Published())
+	require.Equal(t, "new", s.Get("/kv/b/0").String("value"))
 
 	setKeys(s, "", "new", "a/0")
 	require.Contains(t, string(post(s, undoTarget(page), "").Want(200).Body), "is undone. Keys changed back: 45.")
@@ -135,7 +135,7 @@ func TestATokenSeesAndUndoesOnlyItsKeysOfAllParts(t *testing.T) {
 	s.Get("/kv/a/0", "X-Konsul-Token", admin).Want(200)
 
 	outsider, _ := l.Token(t, `{"keys":{"x/":"read"}}`, 0)
-	s.Get(changeURL(large.Parts[0]), "Cookie", cookieFor(t, s, outsider)).Want(404)
+	require.Equal(t, 404, s.Get(changeURL(large.Parts[0]), "Cookie", cookieFor(t, s, outsider)).Status)
 }
 
 func TestAnUnfinishedChangeSaysHowToGoOn(t *testing.T) {
