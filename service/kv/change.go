@@ -16,7 +16,8 @@ import (
 // a key would seem deleted if a policy hid it between two reads.
 type storedChange struct {
 	history.Parts
-	// requested is the state at the index by which the caller has named the change.
+	// requested is the state at the index by which the caller has named the change, or at the newest
+	// part if the history no longer has that state.
 	requested request.View
 	// parts has one element for each of Indexes.
 	parts []part
@@ -33,25 +34,41 @@ func (p part) read(key []byte) (Difference, error) {
 func (k *KV) openChange(
 	ctx context.Context, c *request.Caller, read request.ReadOptions, newest func() (request.View, error),
 ) (*storedChange, error) {
-	requested, _, err := request.ReadUnfiltered(ctx, k.backend, c, read, nil)
-	if err != nil {
-		return nil, err
+	s := new(storedChange)
+	var missing error
+	s.requested, _, missing = request.ReadUnfiltered(ctx, k.backend, c, read, nil)
+	index := read.At.Index
+	switch {
+	case missing == nil:
+		index = s.requested.Index()
+	case !errors.Is(missing, ErrCompacted):
+		return nil, missing
 	}
-	s := &storedChange{requested: requested}
-	if err := s.openParts(ctx, k.node, newest); err != nil {
+	err := s.openParts(ctx, k.node, index, missing, newest)
+	if err != nil {
 		s.close()
 		return nil, err
 	}
 	return s, nil
 }
 
-func (s *storedChange) openParts(ctx context.Context, node Node, newest func() (request.View, error)) error {
+// openParts opens the parts of the change with an index. missing is the error of requested, which
+// does not matter if later parts remain.
+func (s *storedChange) openParts(
+	ctx context.Context, node Node, index uint64, missing error, newest func() (request.View, error),
+) error {
 	v, err := newest()
 	if err != nil {
 		return err
 	}
 	defer v.Close()
-	s.Parts, err = v.Parts(ctx, s.requested.Index())
+	s.Parts, err = v.Parts(ctx, index)
+	if err == nil && missing != nil {
+		if !s.Large {
+			return missing
+		}
+		s.requested, err = node.ViewAt(s.last())
+	}
 	if err != nil {
 		return err
 	}
@@ -71,7 +88,9 @@ func (s *storedChange) openParts(ctx context.Context, node Node, newest func() (
 }
 
 func (s *storedChange) close() {
-	s.requested.Close()
+	if s.requested != nil {
+		s.requested.Close()
+	}
 	for _, p := range s.parts {
 		p.before.Close()
 		p.after.Close()

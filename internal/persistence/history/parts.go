@@ -78,11 +78,14 @@ func (r Reader) Parts(ctx context.Context, index uint64) (Parts, error) {
 			last = mark.Index
 		}
 	}
+	if annotation != nil && r.h.keys.between(index-1, index).HasGap() { // its own mark may be lost
+		p.Large = true
+	}
 	switch {
 	case !p.Large:
 		return ordinary, nil
 	case start >= p.Name || r.h.keys.between(start, cmp.Or(last, r.index)).HasGap():
-		p.Lost = r.h.asCompacted(&r.h.keys, usersKeys, changelog.ErrMissing)
+		p.Lost = &CompactedError{Oldest: r.h.oldest(&r.h.keys, usersKeys), Partial: len(p.Indexes) > 0}
 	default:
 		p.Unfinished = last == 0
 	}
