@@ -109,14 +109,15 @@ func (tx *entryTx) end() error {
 		Message: tx.message, Undoes: tx.undoes, DroppedAt: tx.droppedAt,
 		Independent: tx.independent, Change: tx.change, More: tx.more,
 	}
-	if len(tx.deleted) == 0 {
-		// Without an author, the writes of different tokens can share an annotation.
-		return tx.Annotate(annotation)
+	// Without an author, the writes of different tokens can share an annotation.
+	if len(tx.deleted) > 0 || tx.change > 0 {
+		annotation.Author = tx.author
 	}
-	if err := keys.AddDeletions(tx, tx.Set, tx.deleted); err != nil {
-		return err
+	if len(tx.deleted) > 0 {
+		if err := keys.AddDeletions(tx, tx.Set, tx.deleted); err != nil {
+			return err
+		}
 	}
-	annotation.Author = tx.author
 	return tx.Annotate(annotation)
 }
 

@@ -324,8 +324,8 @@ func (x *KV) GetAuthor() string {
 // following entries up to the next annotation.
 type Annotation struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// time and author are as in KV. Only an entry that deletes keys has an author, because the
-	// record of a written key has its own.
+	// time and author are as in KV. Only a deletion and a part of a large change have an author,
+	// because the record of a written key has its own.
 	Time   int64  `protobuf:"varint,1,opt,name=time,proto3" json:"time,omitempty"`
 	Author string `protobuf:"bytes,2,opt,name=author,proto3" json:"author,omitempty"`
 	// sorted_from is an index from which the times up to this annotation never decrease. It is the
