@@ -59,6 +59,8 @@ type LogEntry struct {
 	// Omitted counts the other keys of the change that LogOptions.Group has left out. It is in the
 	// last entry.
 	Omitted int `json:"omitted,omitempty"`
+	// Uncounted reports that Omitted may be too low, because the change is too large to count in time.
+	Uncounted bool `json:"uncounted,omitempty"`
 }
 
 // Name returns the index by which people know the entry's change.

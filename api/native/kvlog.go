@@ -98,6 +98,7 @@ type logEntry struct {
 	Unfinished    bool `json:"unfinished,omitzero"`
 	BeforeHistory bool `json:"before_history,omitzero"`
 	Omitted       int  `json:"omitted,omitzero"`
+	Uncounted     bool `json:"uncounted,omitzero"`
 }
 
 func newLogEntry(e kv.LogEntry) *logEntry {
@@ -113,6 +114,7 @@ func newLogEntry(e kv.LogEntry) *logEntry {
 		Independent:   e.Independent,
 		BeforeHistory: e.BeforeHistory,
 		Omitted:       e.Omitted,
+		Uncounted:     e.Uncounted,
 	}
 	if !e.Time.IsZero() {
 		out.Time = wire.FormatTime(e.Time)

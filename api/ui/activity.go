@@ -33,6 +33,8 @@ type change struct {
 	// Keys are the first keys in the order of kv.Log, and More counts the others.
 	Keys []changedKey
 	More int
+	// Uncounted is set if More may be too low.
+	Uncounted bool
 	// InHistory is set if this node has the values before the change.
 	InHistory bool
 	// Undoable is set if the viewer can undo the change, as far as Keys shows.
@@ -73,7 +75,7 @@ func changesOf(c *call, log kv.Log) (all []change) {
 		ch := &all[len(all)-1]
 		name := string(e.Key)
 		ch.Keys = append(ch.Keys, changedKey{Name: name, Kind: e.Kind, Index: e.Index, ReadOnly: !mayWrite(c, name)})
-		ch.More = e.Omitted
+		ch.More, ch.Uncounted = e.Omitted, e.Uncounted
 	}
 	for i, ch := range all {
 		// An undo does not bring back a key whose TTL has ended.

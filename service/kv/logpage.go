@@ -197,6 +197,13 @@ func (p *logPage) markUnfinished(find func(change uint64) (history.Parts, error)
 	return nil
 }
 
+// markUncounted sets LogEntry.Uncounted. pausedAt is as in history.LogResult.
+func (p *logPage) markUncounted(pausedAt uint64) {
+	for change, row := range p.rows {
+		p.entries[row.last].Uncounted = change < pausedAt
+	}
+}
+
 // shownBelow returns the large changes up to this page that have parts below an index.
 func (p *logPage) shownBelow(index uint64) []uint64 {
 	all := slices.Concat(p.shown, slices.Sorted(maps.Keys(p.rows)))

@@ -33,3 +33,15 @@ func TestTheNoiseOfOthersKeepsNoQuietChangeOffAPage(t *testing.T) {
 	require.Zero(t, result.PausedAt)
 	require.Len(t, page.entries, 1)
 }
+
+func TestARowSaysIfTheSearchHasEndedAmongItsParts(t *testing.T) {
+	for pausedAt, want := range map[uint64]bool{0: false, 10: false, 20: true} {
+		page := newLogPage(LogOptions{PerIndex: 1}, time.Time{}, nil)
+		for _, index := range []uint64{30, 20} {
+			page.add(history.LogEntry{Index: index, Key: []byte("a"), Change: 10})
+		}
+		page.markUncounted(pausedAt)
+		require.Len(t, page.entries, 1)
+		require.Equal(t, want, page.entries[0].Uncounted, pausedAt)
+	}
+}

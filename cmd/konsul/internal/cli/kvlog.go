@@ -197,7 +197,9 @@ func (f *logFlags) entryText(ctx context.Context, c *client.Client, e client.Log
 		}
 		text += diff
 	}
-	if e.Omitted > 0 {
+	if e.Uncounted {
+		text += "and at least " + plural(e.Omitted, "more key", "more keys") + "\n"
+	} else if e.Omitted > 0 {
 		text += "and " + plural(e.Omitted, "more key", "more keys") + "\n"
 	}
 	return text, nil
