@@ -59,7 +59,7 @@ type LogEntry struct {
 	// Omitted counts the other keys of the change that LogOptions.Group has left out. It is in the
 	// last entry.
 	Omitted int `json:"omitted,omitempty"`
-	// Uncounted reports that Omitted may be too low, because the change is too large to count in time.
+	// Uncounted reports that Omitted may be too low, because the node has ended a long search.
 	Uncounted bool `json:"uncounted,omitempty"`
 }
 

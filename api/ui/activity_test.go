@@ -123,7 +123,8 @@ func TestUndoKeepsLaterChangesAndCanBeRepeated(t *testing.T) {
 	require.Equal(t, 403, s.Do(http.MethodPost, "/ui"+undoTarget(page), "", "Cookie", cookie).Status)
 	withheld := post(s, undoTarget(page), "", "Cookie", cookie)
 	require.Equal(t, 409, withheld.Status)
-	require.Regexp(t, `(?s)not undone.*Nothing was written.*<bdi>app/b<.*could be changed back: 2`, string(withheld.Body))
+	require.Regexp(t, `(?s)not undone.*Nothing was written.*<bdi>app/b<.*could be changed back: 2`,
+		string(withheld.Body))
 	for range 2 {
 		result := string(post(s, undoTarget(page), "partial=on", "Cookie", cookie).Want(200).Body)
 		require.Regexp(t, `(?s)only partly undone.*changed back: 2.*changed since: 1.*<bdi>app/b<`, result)

@@ -27,8 +27,8 @@ func (c *call) changeIndex() (uint64, error) {
 	return index, nil
 }
 
-// changePage shows one change, whatever filter or part has led to it, and what its undo would do. It
-// has values only with the parameter values.
+// changePage shows one change, whatever filter or part has led to it, and what its undo would do.
+// It has values only with the parameter values.
 func changePage(c *call) error {
 	index, err := c.changeIndex()
 	if err != nil {

@@ -83,7 +83,8 @@ func TestThePageOfAnyPartShowsAndUndoesAllParts(t *testing.T) {
 	setKeys(s, "", "later", "a/0")
 	withheld := post(s, undoTarget(page), "")
 	require.Equal(t, 409, withheld.Status)
-	require.Regexp(t, `(?s)not undone.*Nothing was written.*<bdi>a/0<.*could be changed back: 44`, string(withheld.Body))
+	require.Regexp(t, `(?s)not undone.*Nothing was written.*<bdi>a/0<.*could be changed back: 44`,
+		string(withheld.Body))
 	require.Equal(t, "new", s.Get("/kv/b/0").String("value"))
 
 	setKeys(s, "", "new", "a/0")
@@ -130,7 +131,8 @@ func TestATokenSeesAndUndoesOnlyItsKeysOfAllParts(t *testing.T) {
 	require.Contains(t, page, "also has other keys")
 	require.NotRegexp(t, `key=[ac]%2F|unfinished`, page)
 	require.Equal(t, 403, post(s, undoTarget(page), "", "Cookie", cookie).Status)
-	require.Contains(t, string(post(s, undoTarget(page), "partial=on", "Cookie", cookie).Want(200).Body), "partly undone")
+	result := post(s, undoTarget(page), "partial=on", "Cookie", cookie).Want(200)
+	require.Contains(t, string(result.Body), "partly undone")
 	require.Equal(t, "old", s.Get("/kv/b/0", "X-Konsul-Token", admin).String("value"))
 	s.Get("/kv/a/0", "X-Konsul-Token", admin).Want(200)
 

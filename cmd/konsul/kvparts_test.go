@@ -14,8 +14,8 @@ import (
 	"github.com/neogan74/konsul/service"
 )
 
-// beginParts writes three parts of four keys, in the folders a/, b/ and c/. Other writes come before
-// each part. The key b/0 has an old value. The change stays unfinished.
+// beginParts writes three parts of four keys, in the folders a/, b/ and c/. Other writes come
+// before each part. The key b/0 has an old value. The change stays unfinished.
 func beginParts(t *testing.T) (*apitest.Local, *apitest.LargeChange) {
 	l := apitest.NewLocal(t)
 	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}}, l, nil)
@@ -59,7 +59,8 @@ func TestTheLogHasOneRowForALargeChange(t *testing.T) {
 		_, _ = fmt.Sscan(count, &more) // 0 if all keys are listed
 		require.Equal(t, want.keys, more+strings.Count(row, "ated "), row)
 	}
-	exits(t, "kv log --key b/0 --diff", 0, fmt.Sprintf("(up to index %d)\nupdated b/0\n  -old\n  +new\n", large.Parts[1]))
+	exits(t, "kv log --key b/0 --diff", 0,
+		fmt.Sprintf("(up to index %d)\nupdated b/0\n  -old\n  +new\n", large.Parts[1]))
 	exits(t, "kv log --key b/0 --json", 0, fmt.Sprintf(`"change":%s`, name))
 }
 

@@ -102,8 +102,8 @@ func (p *changePrinter) logOfPart(index uint64, o client.LogOptions) (client.Log
 	return p.log(o, index)
 }
 
-// search returns a page with at most one entry of the change, and with its parts. It reads the index
-// itself first, which fails quickly if the history does not have it.
+// search returns a page with at most one entry of the change, and with its parts. It reads the
+// index itself first, which fails quickly if the history does not have it.
 func (p *changePrinter) search(key string) (client.Log, error) {
 	log, err := p.logOfPart(p.index, client.LogOptions{Key: key, Limit: 1})
 	log.Parts = []uint64{p.index}
