@@ -17,7 +17,7 @@ import (
 type ApplyOptions struct {
 	// Prefix of the keys. It must end with a slash.
 	Prefix string
-	// Items has 1 to 10,000 keys, which begin with Prefix. Their JSON has at most 8 MiB.
+	// Items has at least one key. All begin with Prefix.
 	Items map[string][]byte
 	// Flags, if not nil, has the flags of the items; an item that it lacks gets 0. With nil, the
 	// keys keep their flags.
@@ -36,7 +36,7 @@ type ApplyOptions struct {
 	Partial bool
 	// DryRun returns the differences and changes nothing. It needs only read permission.
 	DryRun bool
-	// Message is as in [Message]. Each transaction carries it.
+	// Message is as in [Message]. The change carries it.
 	Message string
 }
 
@@ -65,7 +65,7 @@ type ApplyResult struct {
 	// Withheld is the number of other keys that are not written because of skipped keys or
 	// conflicts. It is 0 with Partial.
 	Withheld uint64
-	// Differences has the writes of a dry run, up to 20,000 keys or 8 MiB of keys and old values.
+	// Differences has the first writes of a dry run, at most 20,000.
 	Differences []Difference
 }
 
@@ -80,11 +80,23 @@ type ApplyResult struct {
 // Invalid options change nothing. After another error keys may be written, the result has only
 // From, and the call may be repeated with it.
 func (c Changes) Apply(ctx context.Context, o ApplyOptions) (ApplyResult, error) {
-	doc, err := o.document()
+	from, err := c.resolve(ctx, o.Prefix, "", o.From, &o.Cluster)
 	if err != nil {
 		return ApplyResult{}, err
 	}
-	from, err := c.resolve(ctx, o.Prefix, "", o.From, &o.Cluster)
+	o.From = Point{Index: from}
+	var result ApplyResult
+	if pages := o.pages(); len(pages) == 1 {
+		result, err = c.applyPage(ctx, pages[0])
+	} else {
+		result, err = c.applyPages(ctx, o, pages)
+	}
+	result.From = from
+	return result, err
+}
+
+func (c Changes) applyPage(ctx context.Context, o applyPage) (ApplyResult, error) {
+	doc, err := o.document()
 	if err != nil {
 		return ApplyResult{}, err
 	}
@@ -95,7 +107,13 @@ func (c Changes) Apply(ctx context.Context, o ApplyOptions) (ApplyResult, error)
 	if o.Partial {
 		req.set("partial", "true")
 	}
-	req.setUint("from", from)
+	req.setPoint("from", o.From)
+	if o.after+o.until != "" {
+		req.set("keys_after", o.after)
+		req.set("keys_until", o.until)
+		req.setUint("change", o.change)
+		req.set("more", strconv.FormatBool(o.more))
+	}
 	var resp struct {
 		wire.Applied
 		Differences  []Difference `json:"differences"`
@@ -107,7 +125,7 @@ func (c Changes) Apply(ctx context.Context, o ApplyOptions) (ApplyResult, error)
 		if !o.DryRun {
 			apicall.MarkPartlyApplied(err)
 		}
-		return ApplyResult{From: from}, err
+		return ApplyResult{}, err
 	}
 	for i, d := range resp.Differences {
 		resp.Differences[i].After = o.entryAfter(d)

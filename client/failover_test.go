@@ -127,7 +127,7 @@ func TestLongCallsAvoidAFrozenNode(t *testing.T) {
 		busy := newDouble(t, running(notReady, delayed(work, says(200, `{}`))))
 		for name, call := range map[string]func(*client.Client) (any, error){
 			"import": func(c *client.Client) (any, error) {
-				return c.Backups().Import(t.Context(), strings.NewReader("{}"), client.ImportOptions{})
+				return c.Backups().Import(t.Context(), pipeOf("{}"), client.ImportOptions{})
 			},
 			"export": func(c *client.Client) (any, error) {
 				return c.Backups().Export(t.Context(), io.Discard, client.ExportOptions{})

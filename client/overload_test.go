@@ -136,7 +136,7 @@ func TestAnUploadIsRetriedOnlyWithItsWholeBody(t *testing.T) {
 				reply(w, 200, `{}`)
 			})
 			c := newClient(t, client.Config{Addresses: []string{url}})
-			_, err := c.Backups().Import(testkit.Context(t), strings.NewReader("all of it"), client.ImportOptions{})
+			_, err := c.Backups().Import(testkit.Context(t), pipeOf("all of it"), client.ImportOptions{})
 			if refusalReads {
 				require.ErrorIs(t, err, client.ErrOverloaded)
 				require.EqualValues(t, 1, attempts.Load())

@@ -3,8 +3,11 @@ package client
 import (
 	"context"
 	"encoding/json"
+	"errors"
+	"fmt"
 	"io"
 	"net/http"
+	"os"
 
 	"github.com/neogan74/konsul/client/apicall"
 	"github.com/neogan74/konsul/client/wire"
@@ -33,14 +36,22 @@ type ImportOptions struct {
 	Prefix string
 	// OnConflict; empty = Overwrite.
 	OnConflict Conflict
-	// DryRun checks everything and changes nothing.
+	// From is the state with which the keys are compared, usually the From of a dry run. A key that
+	// has changed since is a conflict, and is kept. With zero there are no conflicts.
+	From Point
+	// DryRun checks and counts everything, and changes nothing.
 	DryRun bool
-	// Message is as in [Message]. Each change of keys carries it.
+	// Message is as in [Message]. The change of the keys carries it.
 	Message string
 }
 
 // ImportResult is the result of an import, or the expected result of a dry run.
-type ImportResult = wire.ImportResult
+type ImportResult struct {
+	wire.ImportResult
+	// UpdatedKeys and ConflictKeys have the first ten of each, with their last changes.
+	UpdatedKeys  []Difference `json:"updated_keys,omitempty"`
+	ConflictKeys []Difference `json:"conflict_keys,omitempty"`
+}
 
 // Export writes all data, or the keys with a prefix, to w as one JSON document at one version, and
 // returns the number of bytes. It only retries before the first byte; after a later error the
@@ -56,12 +67,65 @@ func (b Backups) Export(ctx context.Context, w io.Writer, o ExportOptions, optio
 	return b.client.download(ctx, req, w)
 }
 
-// Import imports a document of Export, of any length, from r. It is not atomic: the result says how
-// much was imported, even if there is an error. It only retries as long as nothing of r was read,
-// as when a busy node refuses it. With Overwrite the caller may repeat it.
+// Import imports a document of Export, of any length, from r. The keys that differ are one change,
+// which [Changes.Undo] reverts with the result's FirstIndex. Services and nodes have no undo.
+//
+// If r can seek, as a file can, Import first sends it as a dry run. So an invalid document changes
+// nothing, and neither does a conflict, for which the result comes with ErrWithheld. A stream is
+// sent once, and is written while it is read.
+//
+// After an error the result says how much was imported, and Error.Index names the unfinished change.
+// A call with the result's From completes it. From is 0 after a failed dry run, and for a stream
+// whose node has not responded. Import only retries as long as nothing of r was read.
 //
 // The client's Timeout bounds each wait while data is sent, and the wait for the response.
 func (b Backups) Import(ctx context.Context, r io.Reader, o ImportOptions) (ImportResult, error) {
+	file, start := seekable(r)
+	if file == nil || o.DryRun {
+		return b.sendImport(ctx, r, o)
+	}
+	check := o
+	check.DryRun = true
+	plan, err := b.sendImport(ctx, r, check)
+	if failed, ok := errors.AsType[*Error](err); ok {
+		failed.Written = 0
+	}
+	if err != nil {
+		return ImportResult{}, err
+	}
+	if plan.Conflicts > 0 {
+		plan.Services, plan.UpdatedServices, plan.Nodes = 0, 0, 0
+		return plan, apicall.Withheld()
+	}
+	if _, err := file.Seek(start, io.SeekStart); err != nil {
+		return ImportResult{}, fmt.Errorf("returning to the start of the document: %w", err)
+	}
+	result, err := b.sendImport(ctx, r, o)
+	if err != nil {
+		result.From = plan.From
+	}
+	return result, err
+}
+
+// seekable returns r and its position if it can be read again, and otherwise nil.
+func seekable(r io.Reader) (_ io.Seeker, start int64) {
+	if file, ok := r.(*os.File); ok { // a terminal or a pipe may accept a seek without effect
+		if info, err := file.Stat(); err != nil || !info.Mode().IsRegular() {
+			return nil, 0
+		}
+	}
+	seeker, ok := r.(io.Seeker)
+	if !ok {
+		return nil, 0
+	}
+	start, err := seeker.Seek(0, io.SeekCurrent)
+	if err != nil {
+		return nil, 0
+	}
+	return seeker, start
+}
+
+func (b Backups) sendImport(ctx context.Context, r io.Reader, o ImportOptions) (ImportResult, error) {
 	var result ImportResult
 	req := &request{Method: http.MethodPost, Path: "/import", ContentType: "application/json"}
 	for name, value := range map[string]string{"prefix": o.Prefix, "on_conflict": string(o.OnConflict)} {
@@ -70,6 +134,7 @@ func (b Backups) Import(ctx context.Context, r io.Reader, o ImportOptions) (Impo
 		}
 	}
 	req.setMessage(o.Message)
+	req.setPoint("from", o.From)
 	if o.DryRun {
 		req.set("dry_run", "true")
 		req.Read = true // it changes nothing
@@ -82,6 +147,9 @@ func (b Backups) Import(ctx context.Context, r io.Reader, o ImportOptions) (Impo
 	hasCounts := resp != nil && json.Unmarshal(resp.Body, &result) == nil
 	if hasCounts && result.Keys+result.Services+result.Nodes > 0 {
 		apicall.MarkPartlyApplied(err)
+	}
+	if failed, ok := errors.AsType[*Error](err); ok && failed.Index > 0 {
+		result.From = failed.Index - 1
 	}
 	return result, err
 }

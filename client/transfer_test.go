@@ -128,6 +128,9 @@ func TestTransfersThatStandStillEnd(t *testing.T) {
 	})
 }
 
+// pipeOf returns a reader that cannot seek, so that an import has no dry run.
+func pipeOf(text string) io.Reader { return io.MultiReader(strings.NewReader(text)) }
+
 type endless struct{}
 
 func (endless) Read(p []byte) (int, error) { return len(p), nil }
@@ -148,7 +151,7 @@ func TestImportSendsOnce(t *testing.T) {
 		result, err := transferClient(t, 5*time.Second, down, ok).Backups().Import(context.Background(),
 			strings.NewReader(`{"kv":{}}`),
 			client.ImportOptions{DryRun: true, OnConflict: client.Skip, Prefix: "a b"})
-		if err != nil || result != (client.ImportResult{Keys: 3, Services: 2, Skipped: 1}) {
+		if err != nil || result.Keys != 3 || result.Services != 2 || result.Skipped != 1 {
 			t.Errorf("%+v, %v", result, err)
 		}
 		if want := `[POST /import?dry_run=true&on_conflict=skip&prefix=a+b {"kv":{}}]`; fmt.Sprint(asked) != want {
@@ -159,14 +162,14 @@ func TestImportSendsOnce(t *testing.T) {
 		asked = nil
 		part := respond(503, `{"error":"no leader","code":"no_leader","kv":2048,"services":0,"skipped":0}`)
 		result, err = transferClient(t, 5*time.Second, part, ok).Backups().Import(context.Background(),
-			strings.NewReader("{}"), client.ImportOptions{})
+			pipeOf("{}"), client.ImportOptions{})
 		sentOnce := fmt.Sprint(asked) == "[GET /health/live  POST /import {}]"
 		if result.Keys != 2048 || !errors.Is(err, client.ErrNoLeader) || client.IsNotApplied(err) || !sentOnce {
 			t.Errorf("%+v, %v, %v", result, err, asked)
 		}
 		bad := respond(400, `{"error":"line 3","code":"bad_request","kv":7}`)
 		result, err = transferClient(t, 5*time.Second, bad).Backups().Import(context.Background(),
-			strings.NewReader("{}"), client.ImportOptions{})
+			pipeOf("{}"), client.ImportOptions{})
 		if result.Keys != 7 || !errors.Is(err, client.ErrBadRequest) {
 			t.Errorf("%+v, %v", result, err)
 		}

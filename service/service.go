@@ -75,15 +75,16 @@ func New(cfg Config, node Node, cl admin.Cluster) *Service {
 		Logger:       cfg.Logger,
 	}
 	b := request.NewBackend(shared, node, cl)
+	keys := kv.New(b, node)
 	reg := registry.NewRegistry(b, node, cfg.RegistrationWait)
 	return &Service{
 		Backend:  b,
-		KV:       kv.New(b, node),
+		KV:       keys,
 		Registry: reg,
 		Sessions: registry.NewSessions(reg),
 		Watches:  watches.New(b, node),
 		Tokens:   tokens.New(b, node, cfg.ConsulRules),
-		Transfer: transfer.New(b, reg),
+		Transfer: transfer.New(b, keys, reg),
 		Backups:  backups.New(cfg.Backups, b, node, cl),
 		Admin:    admin.New(cfg.Admin, b, node, cl),
 	}

@@ -1,7 +1,11 @@
 package jsonbody
 
 import (
+	"net/http"
+
+	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/internal/jsonwire"
 	"github.com/neogan74/konsul/service/apierror"
 )
 
@@ -26,4 +30,15 @@ func AppendError(dst []byte, e *apierror.Error, requestID string) []byte {
 	}
 	dst, _ = Append(dst, &doc) // strings and numbers cannot fail
 	return dst
+}
+
+// SendWithheld responds with an error that also has the fields of a result, which name the keys.
+func SendWithheld[Result wire.RolledBack | wire.Applied | wire.Imported](r *api.Request, result Result) error {
+	r.Out = jsonwire.Open(r.Out[:0], &wire.Error{
+		Code: wire.CodeWithheld,
+		Text: "nothing is written, because keys have changed since, are locked or have expired: " +
+			"see conflict_keys and skipped_keys",
+	})
+	r.Out = jsonwire.Close(r.Out, result)
+	return r.SendJSON(http.StatusConflict)
 }

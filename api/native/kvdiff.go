@@ -56,7 +56,7 @@ func (h kvHandlers) apply(r *api.Request) error {
 		return err
 	}
 	if !o.DryRun && result.WroteNothing() {
-		return sendWithheld(r, result)
+		return jsonbody.SendWithheld(r, result)
 	}
 	return endDifferences(r, result)
 }
@@ -73,6 +73,10 @@ func readApply(r *api.Request) (kv.ApplyOptions, error) {
 	prune, errPrune := r.Query.Flag("prune")
 	partial, errPartial := r.Query.Flag("partial")
 	dryRun, errDryRun := r.Query.Flag("dry_run")
+	after, _ := r.Query.Text("keys_after")
+	until, _ := r.Query.Text("keys_until")
+	change, _, errChange := r.Query.Number("change")
+	more, errMore := r.Query.Flag("more")
 	o := kv.ApplyOptions{
 		Prefix:  []byte(prefix),
 		Items:   map[string][]byte{},
@@ -80,8 +84,12 @@ func readApply(r *api.Request) (kv.ApplyOptions, error) {
 		Prune:   prune,
 		Partial: partial,
 		DryRun:  dryRun,
+		After:   []byte(after),
+		Until:   []byte(until),
+		Change:  change,
+		More:    more,
 	}
-	if err := cmp.Or(errFrom, errPrune, errPartial, errDryRun); err != nil {
+	if err := cmp.Or(errFrom, errPrune, errPartial, errDryRun, errChange, errMore); err != nil {
 		return o, err
 	}
 	var in wire.ApplyItems[batchItem]

@@ -2,11 +2,10 @@ package native
 
 import (
 	"cmp"
-	"net/http"
 
 	"github.com/neogan74/konsul/api"
+	"github.com/neogan74/konsul/api/jsonbody"
 	"github.com/neogan74/konsul/client/wire"
-	"github.com/neogan74/konsul/internal/jsonwire"
 	"github.com/neogan74/konsul/service/apierror"
 	"github.com/neogan74/konsul/service/kv"
 )
@@ -34,20 +33,9 @@ func (h kvHandlers) undo(r *api.Request) error {
 	}
 	res, err := h.keys.Undo(r.Context(), r.Caller(), o)
 	if err == nil && !dryRun && res.WroteNothing() {
-		return sendWithheld(r, res)
+		return jsonbody.SendWithheld(r, res)
 	}
 	return respond(r, res, err)
-}
-
-// sendWithheld responds with an error that also has the fields of a result, which name the keys.
-func sendWithheld[Result wire.RolledBack | wire.Applied](r *api.Request, result Result) error {
-	r.Out = jsonwire.Open(r.Out[:0], &wire.Error{
-		Code: wire.CodeWithheld,
-		Text: "nothing is written, because keys have changed since, are locked or have expired: " +
-			"see conflict_keys and skipped_keys",
-	})
-	r.Out = jsonwire.Close(r.Out, result)
-	return r.SendJSON(http.StatusConflict)
 }
 
 // readMerge returns the merge that an undo asks for; nil if there is none.
@@ -106,7 +94,7 @@ func (h kvHandlers) rollback(r *api.Request) (err error) {
 	}
 	res, err := h.keys.Rollback(r.Context(), r.Caller(), o)
 	if err == nil && !o.DryRun && res.WroteNothing() {
-		return sendWithheld(r, res)
+		return jsonbody.SendWithheld(r, res)
 	}
 	return respond(r, res, err)
 }

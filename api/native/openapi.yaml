@@ -417,6 +417,10 @@ paths:
       parameters:
         - {name: prefix, in: query, required: true, schema: {type: string}, description: The prefix of all items. It ends with a slash.}
         - {name: prune, in: query, schema: {type: boolean}, description: Remove the other keys with the prefix.}
+        - {name: keys_after, in: query, schema: {type: string}, description: Compare and prune only the keys above this one.}
+        - {name: keys_until, in: query, schema: {type: string}, description: Compare and prune only the keys up to this one.}
+        - {name: more, in: query, schema: {type: boolean}, description: Leave the change unfinished for the next page.}
+        - {name: change, in: query, schema: {$ref: "#/components/schemas/Index"}, description: Continue this unfinished change of the caller.}
         - {name: from, in: query, schema: {$ref: "#/components/schemas/Point"}, description: Writes after this state are kept. The default is the newest state.}
         - $ref: "#/components/parameters/Partial"
         - $ref: "#/components/parameters/WithMessage"
@@ -1140,12 +1144,15 @@ paths:
       operationId: importData
       tags: [data]
       summary: Import an exported document
-      description: An import is not atomic, and it is safe to repeat it. With `prefix` it imports only keys.
+      description: >-
+        The keys that differ are one change, which an undo reverts. Services and nodes have no undo. The document is written
+        while it is read, so send a dry run first. With `prefix` it imports only keys, and fails if there are none.
       x-permission: "data: write"
       parameters:
         - $ref: "#/components/parameters/Prefix"
         - $ref: "#/components/parameters/WithMessage"
         - $ref: "#/components/parameters/DryRun"
+        - {name: from, in: query, schema: {$ref: "#/components/schemas/Point"}, description: Keys that have changed after this state are kept. By default they are overwritten.}
         - name: on_conflict
           in: query
           description: The treatment of keys, services and nodes that exist.
@@ -2983,13 +2990,25 @@ components:
         instances: {type: array, items: {$ref: "#/components/schemas/ExportedInstance"}}
     Imported:
       type: object
-      required: [message, kv, services, skipped]
+      required: [message, kv, services, skipped, created, updated, unchanged, from]
       properties:
         message: {type: string}
         kv: {$ref: "#/components/schemas/Count"}
         services: {$ref: "#/components/schemas/Count"}
         skipped: {$ref: "#/components/schemas/Count"}
         nodes: {$ref: "#/components/schemas/Count"}
+        updated_services: {$ref: "#/components/schemas/Count"}
+        created: {$ref: "#/components/schemas/Count"}
+        updated: {$ref: "#/components/schemas/Count"}
+        unchanged: {$ref: "#/components/schemas/Count"}
+        conflicts: {$ref: "#/components/schemas/Count"}
+        withheld: {$ref: "#/components/schemas/Count"}
+        from: {$ref: "#/components/schemas/Index"}
+        first_index: {$ref: "#/components/schemas/Index"}
+        last_index: {$ref: "#/components/schemas/Index"}
+        indexes: {type: array, items: {$ref: "#/components/schemas/Index"}}
+        updated_keys: {type: array, items: {$ref: "#/components/schemas/KeyChange"}}
+        conflict_keys: {type: array, items: {$ref: "#/components/schemas/KeyChange"}}
 
     # Cluster
     Term: {type: integer, format: int64, minimum: 0, description: A term of Raft.}

@@ -216,6 +216,12 @@ func BadRequest(format string, args ...any) *Error {
 	return &Error{Code: codeBadRequest, Message: fmt.Sprintf(format, args...), Op: -1}
 }
 
+// Withheld returns the error of a call that sends no write, because its dry run has found conflicts.
+func Withheld() *Error {
+	const text = "nothing is written, because keys have changed since or are locked"
+	return &Error{Status: http.StatusConflict, Code: wire.CodeWithheld, Message: text, Op: -1}
+}
+
 // DecodeError returns the *Error for an error response. If the body is not the server's JSON
 // (such as a proxy's page), the message is the text of the status.
 func DecodeError(status int, header http.Header, body []byte) *Error {

@@ -1,6 +1,6 @@
 package wire
 
-// The limits of POST /apply: the number of items, and the bytes of the JSON.
+// The limits of one request to POST /apply: the number of items, and the bytes of the JSON.
 const (
 	MaxApplyKeys  = 10_000
 	MaxApplyBytes = 8 << 20

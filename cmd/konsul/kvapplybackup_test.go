@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/backup"
 	"github.com/neogan74/konsul/internal/backup/s3test"
 	"github.com/neogan74/konsul/internal/security/encryption"
@@ -99,7 +100,7 @@ func TestApplyOfABackupBringsBackNoLocks(t *testing.T) {
 	require.NotContains(t, exits(t, "kv get app/data --detail", 0, "held"), "session")
 }
 
-func TestApplyExplainsABackupThatIsTooLargeOnlyAsJSON(t *testing.T) {
+func TestApplyOfABackupIsNotLimitedToOneRequest(t *testing.T) {
 	testkit.Long(t)
 	t.Chdir(t.TempDir())
 	node := servertest.New(t)
@@ -109,8 +110,18 @@ func TestApplyExplainsABackupThatIsTooLargeOnlyAsJSON(t *testing.T) {
 		_, err := node.Client().Put(t.Context(), fmt.Sprint("app/", i), binary)
 		require.NoError(t, err)
 	}
+	var doc []string
+	for i := range wire.MaxApplyKeys {
+		doc = append(doc, fmt.Sprintf(`"app/small/%d":""`, i))
+	}
+	exitsWithInput(t, `{"kv":{`+strings.Join(doc, ",")+"}}", "import -", 0, "")
 	exits(t, "backup save a.snap", 0, "")
-	exits(t, "kv apply --prefix app a.snap", 2, "too large")
+	exits(t, "kv delete --prefix app/ --yes", 0, "")
+	exits(t, "kv put app/new 1", 0, "")
+	applied := exits(t, "kv apply --prefix app a.snap --prune", 0, "10014 keys created, 0 updated, 1 deleted")
+	_, undo, _ := strings.Cut(applied, "undo: konsul ")
+	exits(t, undo, 0, "is undone")
+	require.Equal(t, "app/new\n", exits(t, "kv list", 0, ""))
 }
 
 func TestApplyReadsBackupsAsARestoreDoes(t *testing.T) {

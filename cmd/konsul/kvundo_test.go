@@ -2,12 +2,15 @@ package main
 
 import (
 	"fmt"
+	"net/http"
+	"os"
 	"regexp"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/server/servertest"
 )
 
@@ -35,14 +38,11 @@ func (m team) apply(source string) (output, index string) {
 	return output, index
 }
 
-// runPrintedUndo runs the undo commands at the end of an output, and returns the last one's output.
+// runPrintedUndo runs the undo command at the end of an output, and returns its output.
 func (m team) runPrintedUndo(output string) string {
 	m.t.Helper()
 	_, undo, _ := strings.Cut(output, "undo: konsul kv ")
-	for line := range strings.SplitSeq(undo, " && konsul kv ") {
-		output = m.kv("alice", 0, line)
-	}
-	return output
+	return m.kv("alice", 0, undo)
 }
 
 func TestAnUndoKeepsAndNamesTheLaterWritesOfAColleague(t *testing.T) {
@@ -97,10 +97,21 @@ func TestTheUndoOfAnApplyKeepsAWriteBetweenItsTransactions(t *testing.T) {
 	m := newTeam(t)
 	_, from := m.apply("kept: v")
 	var source strings.Builder
+	var items []string
 	for i := range 1024 {
 		fmt.Fprintf(&source, "%d: v\n", i)
+		items = append(items, fmt.Sprintf(`"db/%d":"v"`, i))
 	}
-	m.apply(source.String()) // like an apply that is interrupted after its first transaction
+	// This is like an apply that is interrupted after its first transaction.
+	first, err := http.NewRequestWithContext(t.Context(), http.MethodPost,
+		"http://"+os.Getenv("KONSUL_HTTP_ADDR")+"/apply?prefix=db/&more",
+		strings.NewReader(`{"items":{`+strings.Join(items, ",")+"}}"))
+	require.NoError(t, err)
+	first.Header.Set(wire.AuthorHeader, "pipeline")
+	first.Close = true
+	response, err := http.DefaultClient.Do(first)
+	require.NoError(t, err)
+	require.NoError(t, response.Body.Close())
 	m.kv("pipeline", 0, "put db/order v")
 	out := exitsWithInput(t, source.String()+"last: v", "kv apply --prefix db/ - --keep-after "+from, 0, "")
 	m.runPrintedUndo(out)
@@ -117,7 +128,7 @@ func TestAnUndoOfSeveralTransactionsCanBeUndone(t *testing.T) {
 	out := m.kv("alice", 0, "delete --prefix db/")
 	m.kv("bob", 0, "put db/later v")
 	out = m.runPrintedUndo(out)
-	require.Regexp(t, `(?s)1025 keys restored.*and 925 more.*(rollback --prefix db/|&&) `, out)
+	require.Regexp(t, `(?s)1025 keys restored.*and 925 more.*undo: konsul kv undo \d+\n$`, out)
 	m.kv("bob", 0, "put db/later w")
 	m.runPrintedUndo(out)
 	require.Equal(t, "db/later\n", m.kv("alice", 0, "list"))

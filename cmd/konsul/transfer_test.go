@@ -6,8 +6,15 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/server/servertest"
+)
+
+const (
+	plan3    = "would import 3 keys and 0 services\nwould create 3 keys, overwrite 0 and leave 0 unchanged\n"
+	created1 = "1 key created, 0 overwritten, 0 unchanged\n"
 )
 
 // TestExportAndImport moves data from one cluster to another.
@@ -40,13 +47,15 @@ func TestExportAndImport(t *testing.T) {
 		t.Fatal(err)
 	}
 	execute(t, "", "export", at(from)).check(t, 0, string(text))
-	execute(t, "", "import", at(to), "--dry-run", file).check(t, 0, "would import 3 keys and 0 services\n")
+	execute(t, "", "import", at(to), "--dry-run", file).check(t, 0, plan3)
 	execute(t, "", "kv", "list", at(to)).check(t, 0, "")
-	execute(t, string(text), "import", at(to), "-").check(t, 0, "imported 3 keys and 0 services\n")
+	execute(t, string(text), "import", at(to), "-").check(t, 0,
+		"imported 3 keys and 0 services\n3 keys created, 0 overwritten, 0 unchanged\n")
 	execute(t, "", "export", at(to)).check(t, 0, string(text))
 	execute(t, "", "import", at(to), "--on-conflict", "skip", "--prefix", "app/", file).check(t, 0,
 		"imported 0 keys and 0 services, 2 that exist are skipped\n")
-	execute(t, "", "import", at(to), "--json", file).check(t, 0, `{"kv":3,"services":0,"skipped":0}`+"\n")
+	require.Regexp(t, `"kv":3,.*"services":0,"skipped":0,"unchanged":3`,
+		execute(t, "", "import", at(to), "--json", file).stdout)
 	for _, c := range []struct {
 		code  int
 		stdin string
@@ -56,6 +65,7 @@ func TestExportAndImport(t *testing.T) {
 		{1, "", []string{"import", at(to), "--on-conflict", "fail", file}, `key "app/a" exists already`},
 		{2, `{"kv":{"a":1}}`, []string{"import", at(to), "-"}, `line 1 (byte 11), "a": malformed JSON`},
 		{1, "", []string{"import", at(to), filepath.Join(dir, "none")}, "no such file"},
+		{2, "", []string{"import", at(to), "--prefix", "ap/", file}, `no key of the document begins with "ap/"`},
 		{1, "", []string{"import", at(to), dir}, "is a directory"},
 		{1, "", []string{"export", at(to), dir}, "is a directory"},
 		{1, "", []string{"export", at(to), filepath.Join(dir, "none", "x")}, "no such file"},
@@ -84,15 +94,16 @@ func TestImportConsulsExport(t *testing.T) {
 		"\t\t\"value\": \"AP4=\"\n\t},\n" +
 		"\t{\"key\":\"app/empty\",\"flags\":0,\"value\":\"\",\"namespace\":\"default\"},\n" +
 		"\t{\"key\":\"other\",\"flags\":7,\"value\":\"w6k=\"}\n]\n"
-	execute(t, file, "import", at, "--dry-run", "-").check(t, 0, "would import 3 keys and 0 services\n")
-	execute(t, file, "import", at, "--prefix", "app/", "-").check(t, 0, "imported 2 keys and 0 services\n")
+	execute(t, file, "import", at, "--dry-run", "-").check(t, 0, plan3)
+	execute(t, file, "import", at, "--prefix", "app/", "-").check(t, 0,
+		"imported 2 keys and 0 services\n2 keys created, 0 overwritten, 0 unchanged\n")
 	execute(t, file, "import", at, "--on-conflict", "skip", "-").check(t, 0,
-		"imported 1 key and 0 services, 2 that exist are skipped\n")
+		"imported 1 key and 0 services, 2 that exist are skipped\n"+created1)
 	execute(t, "", "export", at).check(t, 0,
 		`{"kv":{`+"\n"+`"app/a":{"value":"AP4=","encoding":"base64","flags":18446744073709551615},`+"\n"+
 			`"app/empty":"",`+"\n"+`"other":{"value":"é","flags":7}`+"\n"+`},"services":{`+"\n"+`}}`+"\n")
 	const listed = `[{"LockIndex":0,"Key":"dir/","Flags":0,"Value":null,"CreateIndex":5,"ModifyIndex":5}]`
-	execute(t, listed, "import", at, "-").check(t, 0, "imported 1 key and 0 services\n")
+	execute(t, listed, "import", at, "-").check(t, 0, "imported 1 key and 0 services\n"+created1)
 	execute(t, "[]", "import", at, "-").check(t, 0, "imported 0 keys and 0 services\n")
 	for _, c := range []struct{ doc, says string }{
 		{`[{"key":"a","value":"eA=="},{"flags":1}]`, "element 2 of the array has no key"},

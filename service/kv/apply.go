@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -40,6 +41,16 @@ type ApplyOptions struct {
 	Partial bool
 	// DryRun changes nothing.
 	DryRun bool
+
+	// The other fields let several calls with one From apply more items than one may have.
+
+	// After and Until, if not empty, limit the call to the keys above After and up to Until.
+	After, Until []byte
+	// Change names the change that the call continues. Unless that is an unfinished change of the
+	// caller, a new one begins.
+	Change uint64
+	// More leaves the change unfinished.
+	More bool
 }
 
 // Apply gives the keys with a prefix the values of the items. By default it keeps their flags and
@@ -65,8 +76,11 @@ func (k *KV) Apply(
 			return err
 		}
 		defer from.Close()
+		if err := j.continueOwn(o.Change); err != nil {
+			return err
+		}
 		var a applier
-		err = j.plan(commitOptions{from: from, allOrNothing: !o.Partial}, func(p *planner) error {
+		err = j.plan(commitOptions{from: from, allOrNothing: !o.Partial, more: o.More}, func(p *planner) error {
 			states := comparison{storedKeys{from, o.Prefix}, itemSet(o.Items)}
 			a = applier{ApplyOptions: o, plan: p, visit: visit, now: k.node.ClusterTime(), states: states}
 			return a.run()
@@ -102,6 +116,8 @@ func (o *ApplyOptions) check() error {
 			return err
 		case !strings.HasPrefix(key, prefix):
 			return apierror.BadRequest("the key %.200q does not begin with the prefix", key)
+		case key <= string(o.After) || o.isBeyond([]byte(key)):
+			return apierror.BadRequest("the key %.200q is not between keys_after and keys_until", key)
 		case len(value) > command.MaxValueLen:
 			return apierror.TooLarge(fmt.Sprintf("the value of %.200q is", key), command.MaxValueLen)
 		}
@@ -113,6 +129,11 @@ func (o *ApplyOptions) check() error {
 		}
 	}
 	return nil
+}
+
+// isBeyond reports whether a key follows the range of the call.
+func (o *ApplyOptions) isBeyond(key []byte) bool {
+	return len(o.Until) > 0 && bytes.Compare(key, o.Until) > 0
 }
 
 // itemSet is the keySet of the items of an apply.
@@ -148,10 +169,24 @@ type applier struct {
 }
 
 func (a *applier) run() error {
-	if err := a.states.each(a.plan.ctx, nil, a.applyKey); err != nil {
+	if err := a.each(a.states, a.applyKey); err != nil {
 		return err
 	}
 	return a.findLateChanges()
+}
+
+// each is comparison.each for the range of the call.
+func (a *applier) each(c comparison, visit func(key []byte, untouched bool) error) error {
+	err := c.each(a.plan.ctx, a.After, func(key []byte, untouched bool) error {
+		if a.isBeyond(key) {
+			return ErrStop
+		}
+		return visit(key, untouched)
+	})
+	if errors.Is(err, ErrStop) {
+		return nil
+	}
+	return err
 }
 
 // manages reports whether the apply determines the state of a key with the prefix.
@@ -216,7 +251,7 @@ func (a *applier) findLateChanges() error {
 	}
 	defer v.Close()
 	newest := storedKeys{v, a.Prefix}
-	return comparison{a.states.before, newest}.each(a.plan.ctx, nil, func(key []byte, untouched bool) error {
+	return a.each(comparison{a.states.before, newest}, func(key []byte, untouched bool) error {
 		if untouched || !a.manages(key) {
 			return nil
 		}

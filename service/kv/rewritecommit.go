@@ -52,6 +52,10 @@ type commitOptions struct {
 	allOrNothing bool
 	// checksOnly is set for the pass that looks for the conflicts of a large change.
 	checksOnly bool
+	// more leaves the change unfinished, for the next page of an apply.
+	more bool
+	// follows is set if from keeps moving to the newest state, and no condition refers to it.
+	follows bool
 }
 
 // committer proposes the chunks of a rewrite, and detects conflicts.
@@ -68,7 +72,7 @@ type committer struct {
 // are no error: they go into the report. more says that further chunks follow.
 func (c *committer) write(chunk []plannedWrite, more bool) error {
 	c.chunked = c.chunked || more
-	if more && c.allOrNothing && c.writes() {
+	if more && c.allOrNothing && c.writes() && !c.loads {
 		return errCheckFirst
 	}
 	for len(chunk) > 0 {
@@ -100,7 +104,7 @@ func (c *committer) finish() (err error) {
 		c.report.withhold()
 	}
 	// A retry that finds every key written has nothing to withhold.
-	if !c.dryRun && !c.checksOnly && c.report.withheld == 0 && c.writer.Unfinished() > 0 {
+	if !c.dryRun && !c.checksOnly && !c.more && c.report.withheld == 0 && c.writer.Unfinished() > 0 {
 		_, err = c.propose(nil, false)
 	}
 	return err
@@ -128,6 +132,7 @@ func (c *committer) propose(chunk []plannedWrite, more bool) (applied bool, err 
 		return false, apierror.OfResult(txn, res)
 	}
 	c.report.addOwn(chunk, change, res.Index)
+	c.allOrNothing = c.allOrNothing && !more // once a part is written, the others should follow
 	return true, nil
 }
 
@@ -145,7 +150,7 @@ func (c *committer) mayContinue() error {
 	// Recheck also updates the caller's permissions, which decide what the error of an undo may say
 	// about a restore (see ExplainMissingChange). So it is called even if another check fails.
 	denied := request.Recheck(c.caller)
-	if err := checkNotReplaced(c.node, c.from); err != nil {
+	if err := checkNotReplaced(c.node, c.from); err != nil && !c.follows {
 		return err
 	}
 	if err := c.ctx.Err(); err != nil {
@@ -166,14 +171,15 @@ func (c *committer) withoutChanged(chunk []plannedWrite) (rest []plannedWrite, e
 	defer v.Close()
 	for _, w := range chunk {
 		op := w.op
-		if v.Index() == w.from.Index() && !w.merged { // merger.addDone sets a condition that fails
+		// merger.addDone sets a condition that fails.
+		if op.Cas == nil || (w.from != nil && v.Index() == w.from.Index() && !w.merged) {
 			rest = append(rest, w)
 			continue
 		}
 		current, err := request.OptionalKV(v, op.Key)
 		since := Difference{Key: op.Key, After: current}
 		unchanged := current.GetModifyIndex() == op.GetCas()
-		if err == nil && !unchanged {
+		if err == nil && !unchanged && w.from != nil {
 			since.Before, err = request.OptionalKV(w.from, op.Key)
 		}
 		if err != nil {

@@ -37,10 +37,12 @@ type planner struct {
 // plannedWrite is an operation of a rewrite, and the change that it replaces.
 type plannedWrite struct {
 	op       *command.Op
+	kind     string // of the Difference
 	replaced Version
 	// wanted has the content that op gives the key; nil for a deletion.
 	wanted *record.KV
-	// from is the state that the condition of op refers to.
+	// from is the state that the condition of op refers to. It is nil if op has no condition, or only
+	// that the key is missing now.
 	from request.View
 	// merged is set if the value keeps the edits of the replaced change.
 	merged bool
@@ -91,8 +93,10 @@ func (p *planner) addWrite(d Difference, w plannedWrite) (err error) {
 	if len(p.chunk) == 0 {
 		p.report.chunks++
 	}
-	w.wanted = d.After
-	w.replaced, err = p.replacedWrite(d)
+	w.wanted, w.kind = d.After, d.Kind()
+	if !p.loads { // an import names only a few keys, and does so itself
+		w.replaced, err = p.replacedWrite(d)
+	}
 	if err != nil {
 		return err
 	}
@@ -108,19 +112,28 @@ func (p *planner) flush(more bool) error {
 	return p.commit.write(chunk, more)
 }
 
+// newest returns report.newest, and opens it if necessary.
+func (p *planner) newest() (request.View, error) {
+	if p.report.newest == nil {
+		newest, err := p.writer.View()
+		if err != nil {
+			return nil, err
+		}
+		p.report.newest = newest
+	}
+	return p.report.newest, nil
+}
+
 // replacedWrite returns the change that the write for d replaces, without its record. The index is
 // 0 if it is unknown. That is usually the key's last change in the compared state. It is a later
 // one if someone has written the same content since, which is no conflict.
 func (p *planner) replacedWrite(d Difference) (Version, error) {
-	if p.report.newest == nil {
-		newest, err := p.writer.View()
-		if err != nil {
-			return Version{}, err
-		}
-		p.report.newest = newest
+	newest, err := p.newest()
+	if err != nil {
+		return Version{}, err
 	}
 	state, stored := p.commit.from, d.Before
-	if newest := p.report.newest; newest.Index() != state.Index() {
+	if newest.Index() != state.Index() {
 		now, err := request.OptionalKV(newest, d.Key)
 		if err != nil {
 			return Version{}, err

@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/neogan74/konsul/client/wire"
-	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/service/request"
 )
 
@@ -58,8 +57,8 @@ func (r *report) written() uint64 { return r.created + r.updated + r.deleted }
 // count adds written keys to the result.
 func (r *report) count(writes []plannedWrite) {
 	for _, w := range writes {
-		r.named.add(r.newest, w.op.Key, wire.KeyChange{Kind: kindOf(w.op), Merged: w.merged}, w.replaced)
-		switch kindOf(w.op) {
+		r.named.add(r.newest, w.op.Key, wire.KeyChange{Kind: w.kind, Merged: w.merged}, w.replaced)
+		switch w.kind {
 		case wire.KeyDeleted:
 			r.deleted++
 		case wire.KeyCreated:
@@ -125,17 +124,6 @@ func (r *report) addConflict(ctx context.Context, newest request.View, since Dif
 	}
 	r.namedConflicts.add(newest, since.Key, wire.KeyChange{Kind: since.Kind(), NotMerged: notMerged}, last)
 	return nil
-}
-
-// kindOf is Difference.Kind for an operation of a rewrite.
-func kindOf(op *command.Op) string {
-	switch {
-	case op.Kind == command.Op_DELETE:
-		return wire.KeyDeleted
-	case op.GetCas() == 0:
-		return wire.KeyCreated
-	}
-	return wire.KeyUpdated
 }
 
 // leftKeys counts keys that differ from the wanted state and are not written, and names the first.

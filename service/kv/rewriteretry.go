@@ -3,7 +3,9 @@ package kv
 import (
 	"cmp"
 	"context"
+	"errors"
 
+	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/service/request"
 )
 
@@ -66,4 +68,36 @@ func (c *committer) resume(v request.View, e *earlierAttempt, isWholeChunk bool)
 		c.report.addEarlier(e)
 	}
 	return nil
+}
+
+// continueOwn makes the job's parts belong to a change, if the caller has left it unfinished.
+func (j *rewriteJob) continueOwn(change uint64) error {
+	if change == 0 {
+		return nil
+	}
+	v, err := j.writer.View()
+	if err != nil {
+		return err
+	}
+	defer v.Close()
+	parts, err := v.Parts(j.ctx, change)
+	if err != nil || !parts.Unfinished {
+		return err
+	}
+	first, err := j.node.ViewAt(parts.Name)
+	if err != nil {
+		return err
+	}
+	defer first.Close()
+	err = first.Changed(j.ctx, history.EntryOptions{Expected: 1}, func(c history.KeyChange) error {
+		// Only a deletion has its author in the annotation.
+		if cmp.Or(c.After.GetAuthor(), c.Annotation.GetAuthor()) == j.caller.Author() {
+			j.writer.Continue(parts.Name)
+		}
+		return ErrStop
+	})
+	if errors.Is(err, ErrStop) {
+		return nil
+	}
+	return err
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/service/admission"
 	"github.com/neogan74/konsul/service/apierror"
+	"github.com/neogan74/konsul/service/kv"
 	"github.com/neogan74/konsul/service/permission"
 	"github.com/neogan74/konsul/service/request"
 )
@@ -24,11 +25,9 @@ import (
 type ImportOptions struct {
 	// Prefix, if not empty, selects the keys to import. All other records are only validated.
 	Prefix []byte
-	// OnConflict applies to a key, a service or a node that exists. Only for
-	// keys is the test atomic with the write.
-	OnConflict wire.Conflict
-	// DryRun validates and counts the records, and changes nothing.
-	DryRun bool
+	// OnConflict also applies to a service or a node, but only for keys is its test atomic with the
+	// write. From only concerns keys.
+	kv.LoadOptions
 }
 
 func (o *ImportOptions) check(c *request.Caller) error {
@@ -45,18 +44,18 @@ func (o *ImportOptions) check(c *request.Caller) error {
 // Import calls read, which passes the records of a document to the Importer until its context ends.
 // It runs as a job and needs data: write. Checks that a node runs also need checks: write.
 //
-// The records are applied in chunks while they arrive, so an import takes the memory of one chunk
-// and is not atomic. An error has the numbers of the records that were applied. The import may be
-// repeated.
+// The records are applied in chunks while they arrive, so an import takes the memory of one chunk.
+// The keys are one change; see kv.Load. An error has the numbers of the records that were applied.
+// The import may be repeated.
 func (t *Transfer) Import(
 	ctx context.Context, c *request.Caller, o ImportOptions, read func(context.Context, *Importer) error,
-) (wire.ImportResult, error) {
+) (wire.Imported, error) {
 	if err := cmp.Or(o.check(c), request.Require(c, permission.On(acl.Data, acl.Write))); err != nil {
-		return wire.ImportResult{}, err
+		return wire.Imported{}, err
 	}
 	leave, err := request.TakeSlot(c, admission.TransferJob)
 	if err != nil {
-		return wire.ImportResult{}, err
+		return wire.Imported{}, err
 	}
 	defer leave()
 	job, cancel := request.LongContext(ctx, c) // no timeout: a document can have any length
@@ -64,18 +63,27 @@ func (t *Transfer) Import(
 	defer c.Ticket().ExtendDeadlines(0) // the response gets a deadline of its own
 
 	im := &Importer{c: c, w: request.NewChunkWriter(ctx, job, t.backend, c), nodeID: t.backend.NodeID(), options: o}
-	err = read(job, im)
-	if err == nil {
-		err = im.flushKeys()
+	out, err := t.keys.Load(job, c, im.w, o.LoadOptions, func(keys *kv.Loader) error {
+		im.keys = keys
+		return read(job, im)
+	})
+	out.Services, out.UpdatedServices, out.Nodes = im.result.Services, im.result.UpdatedServices, im.result.Nodes
+	out.Skipped += im.result.Skipped
+	if err == nil && len(o.Prefix) > 0 && !im.matched {
+		err = apierror.BadRequest("no key of the document begins with %q: check the prefix",
+			apierror.ClipName(o.Prefix))
+	}
+	if errors.Is(err, context.Canceled) {
+		err = cmp.Or(apierror.Ended(job), err)
 	}
 	if err != nil {
-		return im.result, im.failure(ctx, err)
+		return out, im.failure(ctx, out.ImportResult, err)
 	}
 	request.SetPosition(c, request.Position{
 		Index:  max(im.w.LastIndex(), t.backend.Published()),
 		Leader: t.backend.Leader().ID,
 	})
-	return im.result, nil
+	return out, nil
 }
 
 // Importer takes the records of one import. It must not be used after an error.
@@ -84,11 +92,13 @@ type Importer struct {
 	w       *request.ChunkWriter
 	nodeID  string // of this node
 	options ImportOptions
-	// result counts the applied records; in a dry run those that would have been applied.
+	// result counts the services and nodes that are applied, or that a dry run would apply.
 	result wire.ImportResult
 
-	chunk keyChunk
-	seen  keysSeen
+	keys *kv.Loader
+	// matched is set once a key has the prefix.
+	matched bool
+	seen    keysSeen
 	// seenInstances has "SERVICE/ID" for each instance.
 	seenInstances keysSeen
 	// state has the nodes of the cluster, and nodes the imported ones by name. Both are nil until
@@ -110,11 +120,14 @@ func (im *Importer) apply(m proto.Message) (*command.Result, error) {
 }
 
 // failure adds the progress of the import to an error.
-func (im *Importer) failure(ctx context.Context, err error) error {
+func (im *Importer) failure(ctx context.Context, done wire.ImportResult, err error) error {
 	if errors.Is(err, apierror.ErrClientGone) {
 		return err
 	}
-	e, done := *apierror.Of(ctx, err), im.result
+	e := *apierror.Of(ctx, err)
+	if im.w.LastIndex() == 0 && !im.options.DryRun {
+		done.Keys = 0 // unchanged keys would look like a partial import
+	}
 	e.KV = new(done.Keys)
 	e.Services = new(done.Services)
 	e.Skipped = new(done.Skipped)
@@ -124,14 +137,16 @@ func (im *Importer) failure(ctx context.Context, err error) error {
 		counts = fmt.Sprintf("%d nodes, %s", done.Nodes, counts)
 	}
 	switch {
-	case im.options.DryRun:
-		e.Text += "; nothing was imported (dry run)"
 	case e.Code == "outcome_unknown":
 		e.Text += fmt.Sprintf("; %s were imported, and up to %d more may have been", counts, command.MaxOps)
 	case im.w.LastIndex() == 0:
 		e.Text += "; nothing was imported"
 	default:
 		e.Text += "; " + counts + " were imported before"
+	}
+	if change := im.w.Unfinished(); change > 0 && !im.options.DryRun {
+		e.Index = new(change)
+		e.Text += fmt.Sprintf("; change %d is unfinished", change)
 	}
 	return &e
 }

@@ -4,24 +4,11 @@ import (
 	"bytes"
 	"hash/maphash"
 
-	"github.com/neogan74/konsul/client/wire"
-	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/service/apierror"
-	"github.com/neogan74/konsul/service/request"
 )
 
-// importChunkBytes bounds the keys and values of one log entry, with space for their encoding.
-const importChunkBytes = command.MaxEntryBytes - 64*command.MaxOps
-
-// keyChunk has the keys of the next log entry.
-type keyChunk struct {
-	ops   []*command.Op
-	bytes int
-}
-
-// Key validates a key and copies it into the next chunk. It applies the chunk first if that is
-// full.
+// Key validates a key, and passes it on if it is selected.
 func (im *Importer) Key(k ExportedKey) error {
 	if err := apierror.CheckKey("key", k.Key); err != nil {
 		return err
@@ -36,88 +23,8 @@ func (im *Importer) Key(k ExportedKey) error {
 	case !bytes.HasPrefix(k.Key, im.options.Prefix):
 		return nil
 	}
-	size := len(k.Key) + len(k.Value)
-	if len(im.chunk.ops) == command.MaxOps || im.chunk.bytes+size > importChunkBytes {
-		if err := im.flushKeys(); err != nil {
-			return err
-		}
-	}
-	im.chunk.bytes += size
-	im.chunk.ops = append(im.chunk.ops, &command.Op{
-		Kind: command.Op_SET, Key: bytes.Clone(k.Key), Value: bytes.Clone(k.Value), Flags: k.Flags, Ttl: int64(k.TTL),
-	})
-	return nil
-}
-
-// flushKeys applies the chunk as one entry.
-func (im *Importer) flushKeys() error {
-	ops := im.chunk.ops
-	im.chunk = keyChunk{}
-	if !im.keepsExisting() {
-		_, err := im.applyKeys(ops)
-		return err
-	}
-	mustNotExist := new(uint64)
-	for _, op := range ops {
-		op.Cas = mustNotExist
-	}
-	for { // repeats if another client creates a key between the read and the write
-		var err error
-		ops, err = im.absent(ops)
-		if err != nil {
-			return err
-		}
-		if res, err := im.applyKeys(ops); res.GetCode() != command.Result_CAS_CONFLICT {
-			return err
-		}
-	}
-}
-
-// keepsExisting reports whether the import must not overwrite a record.
-func (im *Importer) keepsExisting() bool {
-	return im.options.OnConflict == wire.Skip || im.options.OnConflict == wire.FailOnConflict
-}
-
-func (im *Importer) applyKeys(ops []*command.Op) (*command.Result, error) {
-	if len(ops) == 0 {
-		return nil, nil
-	}
-	res, err := im.apply(&command.Txn{Then: ops})
-	if err == nil {
-		im.result.Keys += uint64(len(ops))
-	}
-	return res, err
-}
-
-// absent returns the operations whose keys do not exist. The others are skipped or are an error. A
-// key that occurs twice exists the second time.
-func (im *Importer) absent(ops []*command.Op) (absent []*command.Op, err error) {
-	if len(ops) == 0 {
-		return nil, nil
-	}
-	v, err := im.w.View()
-	if err != nil {
-		return nil, err
-	}
-	defer v.Close()
-	earlier := make(map[string]bool, len(ops))
-	for _, op := range ops {
-		kv, err := request.OptionalKV(v, op.Key)
-		switch {
-		case err != nil:
-			return nil, err
-		case kv == nil && !earlier[string(op.Key)]:
-			earlier[string(op.Key)] = true
-			absent = append(absent, op)
-		case im.options.OnConflict == wire.Skip:
-			im.result.Skipped++
-		default:
-			e := apierror.New("exists", "key %q exists already, and on_conflict=fail", apierror.ClipName(op.Key))
-			e.Key = op.Key
-			return nil, e
-		}
-	}
-	return absent, nil
+	im.matched = true
+	return im.keys.Add(k.Key, k.Value, k.Flags, k.TTL)
 }
 
 // maxRemembered bounds the memory for finding repeated keys.

@@ -18,6 +18,9 @@ import (
 	"github.com/neogan74/konsul/service/request"
 )
 
+// maxPendingBytes bounds the instances that wait for the validation of the next ones.
+const maxPendingBytes = 1 << 20
+
 // Node imports a node and its checks. The record of a member is never changed. The checks of a
 // member go to the node with the same name. Without one they are refused: on another node, a check
 // such as a maintenance would make the wrong instances unhealthy, and without it they look healthy.
@@ -100,6 +103,9 @@ func (im *Importer) Service(name string, read func(add func(*record.Service) err
 			return state.Service(name).Instances > 0
 		})
 	}
+	if err == nil && si.wanted {
+		err = im.readNodes()
+	}
 	if err == nil {
 		err = read(si.add)
 	}
@@ -108,6 +114,9 @@ func (im *Importer) Service(name string, read func(add func(*record.Service) err
 	}
 	if err == nil && si.wanted {
 		im.result.Services++
+		if im.state.Service(name).Instances > 0 {
+			im.result.UpdatedServices++
+		}
 	}
 	return err
 }
@@ -137,7 +146,7 @@ func (si *serviceImport) add(s *record.Service) error {
 	registry.PinLoopback(si.nodeID, s.Node, s.Checks...)
 	si.pending = append(si.pending, s)
 	si.bytes += proto.Size(s)
-	if len(si.pending) < command.MaxOps && si.bytes < importChunkBytes {
+	if len(si.pending) < command.MaxOps && si.bytes < maxPendingBytes {
 		return nil
 	}
 	return si.flush()
@@ -149,9 +158,6 @@ func (si *serviceImport) assignNode(s *record.Service) error {
 	if s.Node == "" || si.options.DryRun { // nothing else would bound si.taken in a dry run
 		s.Node = record.SharedNode
 		return nil
-	}
-	if err := si.readNodes(); err != nil {
-		return err
 	}
 	n := si.nodeNamed(s.Node)
 	if n == nil {
@@ -217,7 +223,7 @@ func (im *Importer) mayRegister(checks []*record.Check) error {
 
 // wants reports whether to import a service or a node, according to OnConflict.
 func (im *Importer) wants(kind, name string, exists func(*registrystate.State) bool) (bool, error) {
-	if !im.keepsExisting() {
+	if im.options.OnConflict == wire.Overwrite {
 		return true, nil
 	}
 	if state, err := im.w.State(); err != nil || !exists(state) {

@@ -6,6 +6,7 @@
 package transfer
 
 import (
+	"github.com/neogan74/konsul/service/kv"
 	"github.com/neogan74/konsul/service/registry"
 	"github.com/neogan74/konsul/service/request"
 )
@@ -13,10 +14,11 @@ import (
 // Transfer has the exports and imports of one node. It is safe for concurrent use.
 type Transfer struct {
 	backend  *request.Backend
+	keys     *kv.KV
 	registry *registry.Registry
 }
 
 // New returns the exports and imports of a node.
-func New(b *request.Backend, r *registry.Registry) *Transfer {
-	return &Transfer{backend: b, registry: r}
+func New(b *request.Backend, keys *kv.KV, r *registry.Registry) *Transfer {
+	return &Transfer{backend: b, keys: keys, registry: r}
 }

@@ -367,7 +367,8 @@ func TestImportRefuses(t *testing.T) {
 		}
 	}
 	for _, query := range []string{
-		"on_conflict=ask", "dry_run=perhaps", "colour=red", "prefix=" + strings.Repeat("p", command.MaxKeyLen+1),
+		"on_conflict=ask", "dry_run=perhaps", "colour=red", "prefix=none",
+		"prefix=" + strings.Repeat("p", command.MaxKeyLen+1),
 	} {
 		s.Post("/import?"+query, `{"kv":{}}`).Want(400, "bad_request")
 	}
@@ -523,7 +524,7 @@ func TestExportAndImportServices(t *testing.T) {
 	if a := other.Get("/services/api").Want(200); a.String("expires_in") != "30s" {
 		t.Errorf("%s", a.Body)
 	}
-	for query, want := range map[string]uint64{"": 3, "dry_run=true": 3, "prefix=w": 0, "prefix=": 3} {
+	for query, want := range map[string]uint64{"": 3, "dry_run=true": 3, "prefix=a": 0, "prefix=": 3} {
 		a := other.Post("/import?"+query, string(file.Body)).Want(200)
 		if a.Uint("services") != want || a.Uint("skipped") != 0 {
 			t.Errorf("%s: %s", query, a.Body)

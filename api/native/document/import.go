@@ -37,19 +37,30 @@ func (h handlers) importData(r *api.Request) error {
 		p := parser{decoder: newDecoder(r.LongBody(ctx)), im: im}
 		return p.locate(r.Context(), p.document())
 	}
-	result, err := h.svc.Transfer.Import(r.Context(), r.Caller(), o, parse)
+	out, err := h.svc.Transfer.Import(r.Context(), r.Caller(), o, parse)
 	if err != nil {
 		return err
 	}
-	out := wire.Imported{Message: "Import completed successfully", ImportResult: result}
-	if o.DryRun {
+	switch {
+	case o.DryRun:
 		out.Message = "Dry run: nothing was imported"
+	case out.WroteNothing():
+		out.Message = "Nothing was imported"
+		return jsonbody.SendWithheld(r, out)
+	case out.Conflicts > 0:
+		out.Message = "Import completed, except for keys that have changed since"
+	default:
+		out.Message = "Import completed successfully"
 	}
 	return jsonbody.Send(r, http.StatusOK, out)
 }
 
 func importOptions(q *api.Query) (o transfer.ImportOptions, err error) {
 	o.DryRun, err = q.Flag("dry_run")
+	if err != nil {
+		return o, err
+	}
+	o.From, err = q.Point("from")
 	if err != nil {
 		return o, err
 	}

@@ -24,6 +24,18 @@ func explain(what string, err error) error {
 	if _, ok := errors.AsType[*ExitError](err); ok {
 		return err
 	}
+	text := Reason(err)
+	if apiErr, ok := errors.AsType[*client.Error](err); ok && apiErr.Op >= 0 {
+		text = fmt.Sprintf("operation %d: %s", apiErr.Op, text)
+	}
+	if next := advice(err); next != "" {
+		text += "; " + next
+	}
+	return explainAs(err, what+": "+text)
+}
+
+// explainAs returns an error with this text, and the exit status that err calls for.
+func explainAs(err error, text string) error {
 	code := exitFailed
 	var apiErr *client.Error
 	switch {
@@ -34,14 +46,7 @@ func explain(what string, err error) error {
 	case errors.As(err, new(invalidExportError)), isTooLarge(err):
 		code = exitUsage // as for a document that the node refuses
 	}
-	text := Reason(err)
-	if apiErr != nil && apiErr.Op >= 0 {
-		text = fmt.Sprintf("operation %d: %s", apiErr.Op, text)
-	}
-	if next := advice(err); next != "" {
-		text += "; " + next
-	}
-	return &ExitError{Code: code, Err: &explained{text: what + ": " + text, cause: err}}
+	return &ExitError{Code: code, Err: &explained{text: text, cause: err}}
 }
 
 // retryReporter prints once, on a terminal, why a command is still waiting.

@@ -10,11 +10,52 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"os"
 
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/bounded"
 )
+
+// importSource is the input of an import in the format of /import, and shows the progress.
+type importSource struct {
+	in       io.Reader
+	document io.Reader // nil before the first read
+	// isFile is set if the input can be read twice.
+	isFile bool
+	meter  *gauge
+}
+
+// newImportSource reads a file or a stream. Standard input can be either.
+func newImportSource(in io.Reader, progress io.Writer) *importSource {
+	s := &importSource{in: in, meter: newGauge(progress, "sent", 0)}
+	if file, ok := in.(*os.File); ok {
+		if info, err := file.Stat(); err == nil && info.Mode().IsRegular() {
+			s.isFile, s.meter.total = true, info.Size()
+		}
+	}
+	return s
+}
+
+// Read implements io.Reader.
+func (s *importSource) Read(p []byte) (n int, err error) {
+	if s.document == nil {
+		s.document, err = importDocument(io.TeeReader(s.in, s.meter))
+		if err != nil {
+			return 0, err
+		}
+	}
+	return s.document.Read(p)
+}
+
+// Seek implements io.Seeker for the positions of a file at which a document starts.
+func (s *importSource) Seek(offset int64, whence int) (int64, error) {
+	if !s.isFile {
+		return 0, errors.ErrUnsupported
+	}
+	s.document, s.meter.n = nil, 0
+	return s.in.(*os.File).Seek(offset, whence)
+}
 
 // importDocument returns the document in r in the format of /import. A JSON array is the output of
 // `consul kv export`, and is translated while it is read. Everything else is passed on as it is.

@@ -48,9 +48,8 @@ func kvApply(f *kvFlags, node LocalNode) *cobra.Command {
 			"                    with --numbered-lists, the keys ports/0 and ports/1\n" +
 			"  name:             no key, as for null and {}; write \"\" for an empty value\n\n" +
 			"YAML anchors and `!!binary` work. Custom tags, duplicate keys and several\n" +
-			"documents in one file are errors. A source must have 1 to 10,000 keys, and at\n" +
-			"most 8 MiB as JSON. If it is invalid, nothing is written and the exit status\n" +
-			"is 2.\n\n" +
+			"documents in one file are errors. If a source is invalid or has no keys,\n" +
+			"nothing is written and the exit status is 2.\n\n" +
 			"A source is also invalid if the value of a .json, .yaml or .yml key\n" +
 			"does not parse, or if it would replace a stored YAML or JSON document by a\n" +
 			"value that is none. --no-verify skips these checks.\n\n" +
@@ -62,8 +61,8 @@ func kvApply(f *kvFlags, node LocalNode) *cobra.Command {
 			"counts them, and shows only lines of SOURCE.\n\n" +
 			"Written keys keep their flags. Keys lose their TTL, unless `kv pull` has\n" +
 			"recorded it in the directory. If a key is locked or another client changes it\n" +
-			"meanwhile, the command writes nothing and exits with 1. With --partial, or if\n" +
-			"the differences need several transactions, it writes the other keys.\n\n" +
+			"meanwhile, the command writes nothing and exits with 1. With --partial it\n" +
+			"writes the other keys.\n\n" +
 			applyPulledHelp + applyBackupHelp,
 		Example: "  konsul kv apply --prefix app/ config/ --prune\n" +
 			"  konsul kv apply --prefix app/ app.yaml --dry-run --keys-only\n" +
@@ -233,7 +232,7 @@ func (a *applyCommand) report(cmd *cobra.Command, r client.ApplyResult) error {
 		"keys":          r.Keys,
 		"author":        r.Author,
 	}
-	addUndo(cmd, doc, a.options.Prefix, r.Indexes)
+	addUndo(cmd, doc, r.Indexes, r.LastIndex)
 	kept := r.Skipped + r.Conflicts + r.Withheld
 	differ := plural(kept, "key still differs", "keys still differ")
 	switch err := a.doneWithUndo(cmd, doc, a.describe(r, a.options.DryRun)); {

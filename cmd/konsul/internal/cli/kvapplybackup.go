@@ -13,11 +13,10 @@ import (
 const applyBackupHelp = "With --backup, the keys below PREFIX come back from a backup, without a\n" +
 	"restore. SOURCE is as for `konsul backup restore`: a directory,\n" +
 	"s3://BUCKET/PREFIX, a full backup followed by its increments, or `-`. A bucket\n" +
-	"or a name that ends in .snap implies --backup. The limits apply to the prefix,\n" +
-	"not to the backup. Keys get their flags and the TTL that they had left, but no\n" +
-	"lock. Keys that were to end with a session are omitted. The values are not\n" +
-	"parsed, and are shown only on a terminal or with --show-stored. See\n" +
-	"docs/guides/undo.md."
+	"or a name that ends in .snap implies --backup. Keys get their flags and the TTL\n" +
+	"that they had left, but no lock. Keys that were to end with a session are\n" +
+	"omitted. The values are not parsed, and are shown only on a terminal or with\n" +
+	"--show-stored. See docs/guides/undo.md."
 
 // registerBackup adds the flags for a backup as the source.
 func (a *applyCommand) registerBackup(cmd *cobra.Command) {

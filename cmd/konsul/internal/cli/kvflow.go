@@ -59,7 +59,7 @@ func (w writeFlow[R]) call(cmd *cobra.Command, dryRun bool) (R, error) {
 	defer interruptible(cmd)()
 	result, err := w.send(dryRun)
 	if flags, begun := w.resume(result); begun && !dryRun && mayHaveWritten(err) {
-		return result, unfinished(w.name, err, flags)
+		return result, unfinished(cmd, w.name, err, flags)
 	}
-	return result, err
+	return result, exceptWithheld(err)
 }

@@ -13,29 +13,30 @@ import (
 	"github.com/neogan74/konsul/client/wire"
 )
 
-// This file has what kv undo, kv rollback and kv apply have in common: their previews and results.
+// This file has what the commands of a writeFlow have in common: their previews and results.
 
 const keepAfterHelp = "keep the writes after this point, as when you repeat an interrupted command"
 
 // mayHaveWritten reports whether a command was interrupted, and not refused.
 func mayHaveWritten(err error) bool {
 	failed, ok := errors.AsType[*client.Error](err)
-	return ok && (failed.Written > 0 || failed.Status == 0 || failed.Status >= http.StatusInternalServerError)
+	return ok && !client.IsNotApplied(err) &&
+		(failed.Written > 0 || failed.Status == 0 || failed.Status >= http.StatusInternalServerError)
 }
 
 // unfinished returns the error of an interrupted command. flags, if any, fix the states that were
 // compared.
-func unfinished(what string, err error, flags string) error {
+func unfinished(cmd *cobra.Command, what string, err error, flags string) error {
 	if flags != "" {
 		flags = " with `" + flags + "`"
 	}
 	undo := "add --dry-run to only print the undo command"
 	if failed, ok := errors.AsType[*client.Error](err); ok && failed.Index > 0 {
-		undo = "`" + wire.UndoCommand(failed.Index, "") + "` takes them back"
+		undo = "`" + undoCommand(cmd, failed.Index) + "` takes them back"
 	}
 	text := fmt.Sprintf("%s: %s; some keys may be written: repeat the command%s to finish it, and %s",
 		what, Reason(err), flags, undo)
-	return &ExitError{Code: exitFailed, Err: &explained{text: text, cause: err}}
+	return explainAs(err, text)
 }
 
 func changesKeys(r client.RollbackResult) bool { return r.Restored+r.Reverted+r.Deleted > 0 }
@@ -55,7 +56,7 @@ func rollbackJSON(cmd *cobra.Command, r client.RollbackResult) map[string]any {
 	if r.Merges != nil {
 		doc["merges"] = r.Merges
 	}
-	addUndo(cmd, doc, "", r.Indexes)
+	addUndo(cmd, doc, r.Indexes, r.LastIndex)
 	return doc
 }
 
@@ -166,10 +167,10 @@ func undoCommand(cmd *cobra.Command, index uint64) string {
 
 // addUndo adds the indexes of a command's writes to doc, and the command that undoes them. Until a
 // rolling upgrade is complete, each transaction is a change of its own, and no one command does.
-func addUndo(cmd *cobra.Command, doc map[string]any, _ string, changes []uint64) {
+func addUndo(cmd *cobra.Command, doc map[string]any, changes []uint64, last uint64) {
 	if len(changes) > 0 {
 		doc["first_index"] = changes[0]
-		doc["last_index"] = changes[len(changes)-1]
+		doc["last_index"] = last
 		doc["indexes"] = changes
 	}
 	if len(changes) == 1 {

@@ -6,9 +6,14 @@ import (
 	"slices"
 	"time"
 
-	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/backup"
 	"github.com/neogan74/konsul/internal/snapshot"
+)
+
+// The command holds the selected keys of a backup in memory, so these bound them.
+const (
+	maxBackupKeys  = 5_000_000
+	maxBackupBytes = 1 << 30
 )
 
 // errBackup stops the reader of a directory or a document. With --prune, a directory of backups
@@ -20,11 +25,11 @@ var errBackup = errors.New("it is a backup; to apply the keys in it, add --backu
 // their flags, and the TTLs that they had left. It omits the keys that were to end with a session,
 // because they would stay forever. A prefix without other keys is an error.
 func ReadBackup(src snapshot.Source, prefix string) (Keys, error) {
-	entries, err := backup.ReadPrefix(src, prefix, wire.MaxApplyKeys, wire.MaxApplyBytes)
+	entries, err := backup.ReadPrefix(src, prefix, maxBackupKeys, maxBackupBytes)
 	if errors.Is(err, backup.ErrLargePrefix) {
 		return Keys{}, fmt.Errorf("the backup has more than %d keys or %d bytes below %q; "+
-			"apply longer prefixes one by one, or see docs/guides/undo.md",
-			wire.MaxApplyKeys, wire.MaxApplyBytes, prefix)
+			"apply longer prefixes one by one",
+			maxBackupKeys, maxBackupBytes, prefix)
 	}
 	if err != nil {
 		return Keys{}, err

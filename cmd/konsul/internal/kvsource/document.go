@@ -13,7 +13,6 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/neogan74/konsul/client"
-	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/backup"
 	"github.com/neogan74/konsul/internal/bounded"
 	"github.com/neogan74/konsul/internal/yamldoc"
@@ -26,7 +25,7 @@ const storeWhole = "to store the whole file as one value, run `konsul kv put KEY
 var errNoMap = errors.New("expected a map of names and values")
 
 func (r *reader) readDocument(in io.Reader) error {
-	text, err := bounded.ReadAll(in, wire.MaxApplyBytes)
+	text, err := bounded.ReadAll(in, maxDocument)
 	if backup.HasMagic(text) {
 		return errBackup
 	}

@@ -15,13 +15,15 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/client"
-	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/cmd/konsul/internal/kvdir"
 )
 
 const (
 	// maxDepth bounds nesting, and with it cycles of aliases or symbolic links.
 	maxDepth = kvdir.MaxDepth
+	// maxBytes bounds the keys and values of a directory or a document, and maxDocument its text.
+	maxBytes    = 64 << 20
+	maxDocument = 8 << 20
 	// maxSteps bounds the visited files or nodes. Aliases and links can multiply them.
 	maxSteps = 500_000
 	// bytesPerStep makes a long scalar count as several nodes, because each alias decodes it again.
@@ -152,9 +154,8 @@ func (r *reader) omit(key string) {
 }
 
 func (r *reader) checkSize() error {
-	if len(r.Items) > wire.MaxApplyKeys || r.size > wire.MaxApplyBytes {
-		return fmt.Errorf("%w: it has more than %d keys or %d bytes; apply its parts to separate prefixes",
-			errTooLarge, wire.MaxApplyKeys, wire.MaxApplyBytes)
+	if r.size > maxBytes {
+		return fmt.Errorf("%w: its keys and values have more than %d bytes", errTooLarge, maxBytes)
 	}
 	return nil
 }
