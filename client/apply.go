@@ -114,21 +114,27 @@ func (c Changes) applyPage(ctx context.Context, o applyPage) (ApplyResult, error
 		req.setUint("change", o.change)
 		req.set("more", strconv.FormatBool(o.more))
 	}
+	result, err := c.sendApply(ctx, req)
+	for i, d := range result.Differences {
+		result.Differences[i].After = o.entryAfter(d)
+	}
+	return result, err
+}
+
+// sendApply sends the request for an apply or a copy.
+func (c Changes) sendApply(ctx context.Context, req *request) (ApplyResult, error) {
 	var resp struct {
 		wire.Applied
 		Differences  []Difference `json:"differences"`
 		Keys         []Difference `json:"keys"`
 		ConflictKeys []Difference `json:"conflict_keys"`
 	}
-	err = c.client.call(ctx, req, &resp)
+	err := c.client.call(ctx, req, &resp)
 	if err != nil && !errors.Is(err, ErrWithheld) {
-		if !o.DryRun {
+		if !req.Read {
 			apicall.MarkPartlyApplied(err)
 		}
 		return ApplyResult{}, err
-	}
-	for i, d := range resp.Differences {
-		resp.Differences[i].After = o.entryAfter(d)
 	}
 	extra, extraErr := decodeKeyObjects(resp.ExtraKeys)
 	skipped, skippedErr := decodeKeyObjects(resp.SkippedKeys)

@@ -38,6 +38,7 @@ func (h kvHandlers) routes() []api.Route {
 		{Method: http.MethodPost, Pattern: "/rollback", Serve: h.rollback, Permission: write, TakesMessage: true},
 		// enough for a dry run
 		{Method: http.MethodPost, Pattern: "/apply", Serve: h.apply, Permission: read, TakesMessage: true},
+		{Method: http.MethodPost, Pattern: "/copy", Serve: h.copy, Permission: read, TakesMessage: true},
 		{Method: http.MethodGet, Pattern: "/diff", Serve: h.diff, Permission: read},
 		{Method: http.MethodPost, Pattern: "/batch/set", Serve: h.batchSet, Permission: write, TakesMessage: true},
 		{Method: http.MethodPost, Pattern: "/batch/get", Serve: h.batchGet, Permission: read, ReadOnly: true},

@@ -436,6 +436,33 @@ paths:
         "410": {$ref: "#/components/responses/Gone"}
         default: {$ref: "#/components/responses/Failure"}
 
+  /copy:
+    post:
+      operationId: copyKeys
+      tags: [keys]
+      summary: Copy or move a folder or a key
+      description: |
+        An apply whose items are the stored keys of the source. It needs `keys: read` for the whole source and the whole
+        destination. Unless it is a dry run, it needs `keys: write` for the destination, and for the source of a move.
+        After an error it is safe to repeat the request with the same index as `from`.
+      x-permission: "keys: read for each name"
+      parameters:
+        - {name: source, in: query, required: true, schema: {type: string}, description: A key or a folder. A folder ends with a slash.}
+        - {name: destination, in: query, required: true, schema: {type: string}, description: Another key or folder. One folder must not contain the other.}
+        - {name: move, in: query, schema: {type: boolean}, description: Delete each key of the source together with the write of its copy.}
+        - {name: prune, in: query, schema: {type: boolean}, description: Remove the other keys of the destination. It excludes `move`.}
+        - {name: from, in: query, schema: {$ref: "#/components/schemas/Point"}, description: The state that is copied. Later writes are kept. The default is the newest state.}
+        - $ref: "#/components/parameters/Partial"
+        - $ref: "#/components/parameters/WithMessage"
+        - $ref: "#/components/parameters/DryRun"
+      responses:
+        "200":
+          description: The differences are written, except for skipped keys and conflicts.
+          headers: *writeHeaders
+          content: {application/json: {schema: {$ref: "#/components/schemas/ApplyResult"}}}
+        "410": {$ref: "#/components/responses/Gone"}
+        default: {$ref: "#/components/responses/Failure"}
+
   /batch/set:
     post:
       operationId: batchSet

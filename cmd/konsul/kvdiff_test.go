@@ -72,7 +72,7 @@ func TestDiffOfTwoPrefixes(t *testing.T) {
 	require.Contains(t, kv(0, "diff staging/ prod/ --keys-only"), "a\ndiffers: pool\ndiffers")
 	require.Contains(t, kv(0, "diff staging/ prod/ --keys-only --json"), `[{"key":"pool","kind":"updated"}]`)
 	kv(0, "put prod/pool 10")
-	require.Equal(t, shown, kv(0, "diff staging prod --to "+index))
+	require.Equal(t, shown, kv(0, "diff staging prod --to "+strings.Fields(index)[0]))
 
 	kv(0, "put products/new/x 1")
 	require.Contains(t, kv(0, "diff products/ products/new/"), "0 keys differ")

@@ -82,24 +82,30 @@ func (k *KV) Apply(
 		var a applier
 		err = j.plan(commitOptions{from: from, allOrNothing: !o.Partial, more: o.More}, func(p *planner) error {
 			states := comparison{storedKeys{from, o.Prefix}, itemSet(o.Items)}
-			a = applier{ApplyOptions: o, plan: p, visit: visit, now: k.node.ClusterTime(), states: states}
+			a = applier{ApplyOptions: o, plan: p, now: k.node.ClusterTime(), states: states}
+			a.preview.visit = visit
 			return a.run()
 		})
 		if err != nil {
 			return err
 		}
-		r := &j.report
-		result = wire.Applied{
-			From: from.Index(), Written: r.changes(), Transactions: r.chunks,
-			Created: r.created, Updated: r.updated, Deleted: r.deleted, Unchanged: r.unchanged, Withheld: r.withheld,
-			Extra: a.extra.count, ExtraKeys: a.extra.names,
-			Skipped: r.skipped.count, SkippedKeys: r.skipped.names,
-			Conflicts: r.conflicts, ConflictKeys: r.namedConflicts.list,
-			Keys: r.named.list, Author: c.Author(),
-		}
+		result = j.applied(from, a.extra)
 		return nil
 	})
 	return result, err
+}
+
+// applied returns the result of an apply or a copy.
+func (j *rewriteJob) applied(from request.View, extra leftKeys) wire.Applied {
+	r := &j.report
+	return wire.Applied{
+		From: from.Index(), Written: r.changes(), Transactions: r.chunks,
+		Created: r.created, Updated: r.updated, Deleted: r.deleted, Unchanged: r.unchanged, Withheld: r.withheld,
+		Extra: extra.count, ExtraKeys: extra.names,
+		Skipped: r.skipped.count, SkippedKeys: r.skipped.names,
+		Conflicts: r.conflicts, ConflictKeys: r.namedConflicts.list,
+		Keys: r.named.list, Author: j.caller.Author(),
+	}
 }
 
 func (o *ApplyOptions) check() error {
@@ -159,13 +165,26 @@ func (s itemSet) get(key []byte) (item *record.KV, _ error) {
 // applier is the state of one Apply.
 type applier struct {
 	ApplyOptions
-	plan   *planner
-	states comparison
-	extra  leftKeys
-	now    int64 // cluster time
+	plan    *planner
+	states  comparison
+	extra   leftKeys
+	now     int64 // cluster time
+	preview preview
+}
 
-	visit                 func(Difference) error
-	visited, visitedBytes int
+// preview passes on the first differences of a dry run.
+type preview struct {
+	visit      func(Difference) error
+	keys, size int
+}
+
+func (p *preview) add(dryRun bool, d Difference, size int) error {
+	if !dryRun || p.keys >= maxPlanKeys || p.size >= maxPage {
+		return nil
+	}
+	p.keys++
+	p.size += size
+	return p.visit(d)
 }
 
 func (a *applier) run() error {
@@ -231,12 +250,8 @@ func (a *applier) applyKey(key []byte, _ bool) error {
 	if d.After.GetDeadline() != 0 {
 		d.After.Deadline = 1 // an earlier attempt has written the item, whatever deadline it got
 	}
-	if a.DryRun && a.visited < maxPlanKeys && a.visitedBytes < maxPage {
-		a.visited++
-		a.visitedBytes += len(key) + len(d.Before.GetValue())
-		if err := a.visit(d); err != nil {
-			return err
-		}
+	if err := a.preview.add(a.DryRun, d, len(key)+len(d.Before.GetValue())); err != nil {
+		return err
 	}
 	return a.plan.add(d, a.TTLs[string(key)])
 }
@@ -255,18 +270,24 @@ func (a *applier) findLateChanges() error {
 		if untouched || !a.manages(key) {
 			return nil
 		}
-		then, err := a.readItem(a.plan.commit.from, key)
-		if err != nil || !Satisfies(then.Before, then.After) {
-			return err
-		}
-		now, err := a.readItem(v, key)
-		if err != nil || Satisfies(now.Before, now.After) {
-			return err
-		}
-		if then.Before != nil {
-			a.plan.report.unchanged--
-		}
-		conflict := Difference{Key: key, Before: then.Before, After: now.Before}
-		return a.plan.report.addConflict(a.plan.ctx, v, conflict, "")
+		return a.plan.addLateChange(v, key, a.readItem)
 	})
+}
+
+// addLateChange is findLateChanges for one key. read compares it with what is wanted.
+func (p *planner) addLateChange(
+	newest request.View, key []byte, read func(request.View, []byte) (Difference, error),
+) error {
+	then, err := read(p.commit.from, key)
+	if err != nil || !Satisfies(then.Before, then.After) {
+		return err
+	}
+	now, err := read(newest, key)
+	if err != nil || Satisfies(now.Before, now.After) {
+		return err
+	}
+	if then.Before != nil {
+		p.report.unchanged--
+	}
+	return p.report.addConflict(p.ctx, newest, Difference{Key: key, Before: then.Before, After: now.Before}, "")
 }

@@ -52,6 +52,8 @@ type commitOptions struct {
 	allOrNothing bool
 	// checksOnly is set for the pass that looks for the conflicts of a large change.
 	checksOnly bool
+	// moves is set if the writes come in pairs; see rewritemove.go.
+	moves bool
 	// more leaves the change unfinished, for the next page of an apply.
 	more bool
 	// follows is set if from keeps moving to the newest state, and no condition refers to it.
@@ -169,6 +171,9 @@ func (c *committer) withoutChanged(chunk []plannedWrite) (rest []plannedWrite, e
 		return nil, err
 	}
 	defer v.Close()
+	if c.moves {
+		return c.withoutChangedPairs(v, earlier, chunk)
+	}
 	for _, w := range chunk {
 		op := w.op
 		// merger.addDone sets a condition that fails.
@@ -186,12 +191,7 @@ func (c *committer) withoutChanged(chunk []plannedWrite) (rest []plannedWrite, e
 			return nil, err
 		}
 		switch {
-		case unchanged:
-			rest = append(rest, w)
-		case ChangedBack(since) && op.GetCas() == since.Before.GetModifyIndex():
-			// Only the original condition moves. Otherwise a client that keeps writing the same
-			// value could make the loop in write go on forever.
-			op.Cas = new(current.GetModifyIndex())
+		case w.holds(since):
 			rest = append(rest, w)
 		case !Satisfies(current, w.wanted):
 			err = c.report.addConflict(c.ctx, v, since, "")
@@ -204,6 +204,17 @@ func (c *committer) withoutChanged(chunk []plannedWrite) (rest []plannedWrite, e
 		}
 	}
 	return rest, c.resume(v, earlier, len(rest) == 0)
+}
+
+// holds reports whether the condition of w holds after the later writes of its key. It moves the
+// condition if they cancel each other.
+func (w plannedWrite) holds(since Difference) bool {
+	// Only the original condition moves. Otherwise a client that keeps writing the same value could
+	// make the loop in write go on forever.
+	if ChangedBack(since) && w.op.GetCas() == since.Before.GetModifyIndex() {
+		w.op.Cas = new(since.After.GetModifyIndex())
+	}
+	return w.op.GetCas() == since.After.GetModifyIndex()
 }
 
 // ChangedBack reports whether the later writes of a key cancel each other, as a change and its undo

@@ -50,16 +50,21 @@ type plannedWrite struct {
 
 // needsWrite reports whether a key differs and no session holds it. It counts the other keys.
 func (p *planner) needsWrite(d Difference) bool {
-	switch {
-	case Satisfies(d.Before, d.After):
+	if Satisfies(d.Before, d.After) {
 		p.report.unchanged++
-	case d.Before.GetSession() != "":
-		p.report.skipped.add(d.Key)
-		p.report.locked = true
-	default:
-		return true
+		return false
 	}
-	return false
+	return !p.skipsLocked(d)
+}
+
+// skipsLocked reports whether a session holds a key, and then counts it.
+func (p *planner) skipsLocked(d Difference) bool {
+	if d.Before.GetSession() == "" {
+		return false
+	}
+	p.report.skipped.add(d.Key)
+	p.report.locked = true
+	return true
 }
 
 // add adds the write that gives a key the value and the flags of d.After, and ttl unless it is 0.
@@ -83,12 +88,21 @@ func opOf(d Difference, ttl time.Duration) *command.Op {
 	return op
 }
 
-func (p *planner) addWrite(d Difference, w plannedWrite) (err error) {
-	size := proto.Size(w.op) + opFraming
-	if len(p.chunk) == command.MaxOps || p.size+size > maxChunkBytes {
-		if err := p.flush(true); err != nil {
-			return err
-		}
+// makeRoom begins the next chunk unless ops fit into this one. It returns their encoded size.
+func (p *planner) makeRoom(ops ...*command.Op) (size int, err error) {
+	for _, op := range ops {
+		size += proto.Size(op) + opFraming
+	}
+	if len(p.chunk)+len(ops) > command.MaxOps || p.size+size > maxChunkBytes {
+		err = p.flush(true)
+	}
+	return size, err
+}
+
+func (p *planner) addWrite(d Difference, w plannedWrite) error {
+	size, err := p.makeRoom(w.op)
+	if err != nil {
+		return err
 	}
 	if len(p.chunk) == 0 {
 		p.report.chunks++

@@ -113,20 +113,30 @@ func (p *planner) revert(change Difference, to request.View) error {
 	if (d.Before == nil && d.After == nil) || !p.needsWrite(d) {
 		return nil
 	}
-	ephemeral, err := isEphemeral(to, d.After)
-	if err != nil {
+	ttl, lasts, err := p.remainingTTL(d, to)
+	if err != nil || !lasts {
 		return err
 	}
+	return p.add(d, ttl)
+}
+
+// remainingTTL returns the TTL for writing d.After, a record of v, again; 0 = none. It counts the
+// key as skipped instead if the record has expired, or was to end with its session.
+func (p *planner) remainingTTL(d Difference, v request.View) (ttl time.Duration, lasts bool, err error) {
+	ephemeral, err := isEphemeral(v, d.After)
+	if err != nil {
+		return 0, false, err
+	}
 	deadline := d.After.GetDeadline()
-	if ephemeral || (deadline != 0 && deadline <= p.node.ClusterTime()) {
-		p.report.skipped.add(d.Key)
-		return nil
-	}
-	if deadline == 0 {
-		return p.add(d, 0)
-	}
 	left := time.Duration(deadline - p.node.ClusterTime())
-	return p.add(d, min(max(left, command.MinTTL), command.MaxTTL))
+	switch {
+	case ephemeral || (deadline != 0 && left <= 0):
+		p.report.skipped.add(d.Key)
+		return 0, false, nil
+	case deadline == 0:
+		return 0, true, nil
+	}
+	return min(max(left, command.MinTTL), command.MaxTTL), true, nil
 }
 
 // isEphemeral reports whether a record of v was to end with its session. Without the session it

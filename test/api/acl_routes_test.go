@@ -22,6 +22,7 @@ var routeCases = map[string]frontendtest.RouteCase{
 	"POST /undo":         {"keys", "write", "/undo?index=2", `{"keys":["app/x"]}`},
 	"GET /diff":          {"keys", "read", "/diff?prefix=app/&from=1", ""},
 	"POST /apply":        {"keys", "read", "/apply?prefix=app/x/&dry_run", `{"items":{"app/x/k":""}}`},
+	"POST /copy":         {"keys", "read", "/copy?source=app/x&destination=app/n&dry_run", ""},
 	"POST /batch/set":    {"keys", "write", "", `{"items":{"app/x":"1"}}`},
 	"POST /batch/get":    {"keys", "read", "", `{"keys":["app/x"]}`},
 	"POST /add":          {"keys", "write", "/add?key=app/n&delta=1", ""},

@@ -301,6 +301,11 @@ var table = []operation{
 	op("apply new keys", linear, has("{many}"),
 		web("POST /apply?prefix=config/ @apply.json"), cli("kv apply --prefix config/ config.yaml")).
 		after(web("DELETE /kv?prefix=config/")),
+	op("copy a folder", linear, has("{changed}"),
+		web("POST /copy?source=scratch/&destination=copied/"), cli("kv copy scratch/ copied/")).
+		after(web(importScratch, "DELETE /kv?prefix=copied/")),
+	op("move a folder", linear, has("{changed}"), cli("kv move scratch/ copied/")).
+		after(web(importScratch, "DELETE /kv?prefix=copied/")),
 	op("import", linear, has("{changed}"),
 		web(importScratch), cli("import import.json"),
 		goClient(func(n *node) answer {

@@ -173,6 +173,8 @@ func callKeys(c *checkedClient) {
 		`{"items":{"YXBwbGllZC9h":"1"},"keys_encoding":"base64"}`).Index()
 	c.do(200, fmt.Sprint("POST /apply?prefix=applied/&prune=true&dry_run=true&from=", applied),
 		`{"items":{"applied/a":"2"}}`)
+	c.do(200, fmt.Sprint("POST /copy?source=applied/&destination=copy/&prune=true&dry_run=true&from=", applied), "")
+	c.do(200, "POST /copy?source=applied/a&destination=moved&move=true&partial=true&message=why", "")
 	c.do(200, fmt.Sprintf("GET /diff?prefix=app&after=a&limit=100&values=true&from=%d&to=%d", first, applied), "")
 	c.do(200, "DELETE /kv?all=true", "")
 	undo := fmt.Sprint("POST /undo?message=why&index=", c.do(200, "PUT /kv/app/undone", `{"value":"v"}`).Index())

@@ -595,7 +595,7 @@ func TestFailures(t *testing.T) {
 		"no kv command": {
 			args: "kv",
 			code: 2,
-			says: []string{"get, put, edit, add, delete, apply, pull, undo, rollback, diff, list, log, show, watch"},
+			says: []string{"get, put, edit, add, delete, copy, move, apply, pull, undo, rollback, diff, list, log"},
 		},
 		"a later issue's":      {args: "cluster recover", code: 2, says: []string{`unknown command "recover"`}},
 		"bad address":          {args: "kv get k --http-addr x.test/../y", code: 2, says: []string{"a plain path"}},

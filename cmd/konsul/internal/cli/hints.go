@@ -77,8 +77,8 @@ var absent = map[string]string{
 // destructive are the commands that remove or replace data, members or secrets. A similar spelling
 // is too little evidence to suggest one of them.
 var destructive = []string{
-	"apply", "compact", "delete", "deregister", "destroy", "end-delay", "import", "leave", "logout", "recover",
-	"reset", "restore", "rollback", "rotate", "undo",
+	"apply", "compact", "copy", "delete", "deregister", "destroy", "end-delay", "import", "leave", "logout", "move",
+	"recover", "reset", "restore", "rollback", "rotate", "undo",
 }
 
 // nearestCommand returns the subcommand of cmd that was probably meant, or "". Short words must be

@@ -26,7 +26,7 @@ func kvCommand(node LocalNode) *cobra.Command {
 			"  konsul kv log [PREFIX]    the newest changes, with index, author and message\n"+
 			"  konsul kv show 281        the differences of the change with index 281\n"+
 			"  konsul kv undo 281        revert it, and keep all later changes",
-		kvGet(f), kvPut(f), kvEdit(f), kvAdd(f), kvDelete(f), kvApply(f, node), kvPull(f),
+		kvGet(f), kvPut(f), kvEdit(f), kvAdd(f), kvDelete(f), kvCopy(f), kvMove(f), kvApply(f, node), kvPull(f),
 		kvUndo(f), kvRollback(f), kvDiff(f), kvList(f), kvLog(f), kvShow(f), kvWatch(f))
 	f.register(cmd, defaultTimeout)
 	cmd.PersistentFlags().BoolVar(&f.json, "json", false, "print JSON")

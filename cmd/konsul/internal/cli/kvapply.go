@@ -73,9 +73,6 @@ func kvApply(f *kvFlags, node LocalNode) *cobra.Command {
 			if o.Prefix == "" {
 				return usage(cmd, "--prefix with a value is required")
 			}
-			if a.keysOnly && a.showStored {
-				return usage(cmd, "--keys-only and --show-stored exclude each other")
-			}
 			o.Prefix = withSlash(o.Prefix)
 			if err := a.chooseSource(cmd, args); err != nil {
 				return err
@@ -88,6 +85,18 @@ func kvApply(f *kvFlags, node LocalNode) *cobra.Command {
 	}
 	cmd.Flags().StringVar(&o.Prefix, "prefix", "", "the prefix of the keys; a missing slash at its end is added")
 	cmd.Flags().BoolVar(&o.Prune, "prune", false, "delete the keys that SOURCE does not have")
+	a.registerPlan(cmd)
+	cmd.Flags().BoolVar(&a.numberedLists, "numbered-lists", false,
+		"give each element of a list its own key, as Traefik expects")
+	cmd.Flags().BoolVar(&a.noVerify, "no-verify", false, "accept JSON and YAML values that do not parse")
+	a.registerPulled(cmd)
+	a.registerBackup(cmd)
+	return cmd
+}
+
+// registerPlan adds the flags of flow.
+func (a *applyCommand) registerPlan(cmd *cobra.Command) {
+	o := &a.options
 	cmd.Flags().BoolVar(&o.Partial, "partial", false,
 		"write the other keys if some are locked or were changed meanwhile")
 	registerMessage(cmd, &o.Message)
@@ -96,13 +105,13 @@ func kvApply(f *kvFlags, node LocalNode) *cobra.Command {
 	cmd.Flags().BoolVar(&a.keysOnly, "keys-only", false, "print no values")
 	cmd.Flags().BoolVar(&a.showStored, "show-stored", false,
 		"print the stored values even if the output is not a terminal")
-	cmd.Flags().BoolVar(&a.numberedLists, "numbered-lists", false,
-		"give each element of a list its own key, as Traefik expects")
-	cmd.Flags().BoolVar(&a.noVerify, "no-verify", false, "accept JSON and YAML values that do not parse")
 	cmd.Flags().BoolVar(&a.yes, "yes", false, "skip the confirmation prompt")
-	a.registerPulled(cmd)
-	a.registerBackup(cmd)
-	return cmd
+	cmd.PreRunE = func(cmd *cobra.Command, _ []string) error {
+		if a.keysOnly && a.showStored {
+			return usage(cmd, "--keys-only and --show-stored exclude each other")
+		}
+		return nil
+	}
 }
 
 // readSource sets the items and the omitted keys.
@@ -141,19 +150,29 @@ func (a *applyCommand) readKeys(cmd *cobra.Command, paths []string) (kvsource.Ke
 	return keys, err
 }
 
-// execute shows the plan, asks, writes and reports.
 func (a *applyCommand) execute(cmd *cobra.Command, c *client.Client) error {
+	return a.flow(cmd, func(o client.ApplyOptions, plan client.ApplyResult) (client.ApplyResult, error) {
+		if o.DryRun {
+			return c.Changes().Apply(cmd.Context(), o)
+		}
+		return a.send(cmd, c, o, plan)
+	})
+}
+
+// flow shows the plan, asks, writes and reports. send calls the node, first for the plan.
+func (a *applyCommand) flow(
+	cmd *cobra.Command, send func(o client.ApplyOptions, plan client.ApplyResult) (client.ApplyResult, error),
+) error {
 	o := a.options
 	var plan client.ApplyResult
 	return writeFlow[client.ApplyResult]{
-		name: "kv apply", dryRun: o.DryRun, yes: a.yes, alwaysPlans: true,
+		name: "kv " + cmd.Name(), dryRun: o.DryRun, yes: a.yes, alwaysPlans: true,
 		send: func(dryRun bool) (client.ApplyResult, error) {
 			o.DryRun = dryRun
-			if dryRun {
-				return c.Changes().Apply(cmd.Context(), o)
+			result, err := send(o, plan)
+			if !dryRun {
+				result.Differences = plan.Differences
 			}
-			result, err := a.send(cmd, c, o, plan)
-			result.Differences = plan.Differences
 			return result, err
 		},
 		review: func(r client.ApplyResult, asks bool) (string, error) {
@@ -241,10 +260,10 @@ func (a *applyCommand) report(cmd *cobra.Command, r client.ApplyResult) error {
 	case a.options.DryRun && r.Transactions+kept > 0:
 		return &ExitError{Code: exitDiffers}
 	case r.Conflicts > 0:
-		return fmt.Errorf("%s from the source; a new apply (one without --keep-after) overwrites the later changes",
-			differ)
+		return fmt.Errorf("%s from the source; a new %s (one without --keep-after) overwrites the later changes",
+			differ, cmd.Name())
 	case r.Skipped > 0:
-		return fmt.Errorf("%s from the source; start a new apply when the locks are released", differ)
+		return fmt.Errorf("%s from the source; start a new %s when the locks are released", differ, cmd.Name())
 	}
 	return nil
 }

@@ -75,10 +75,27 @@ func (p *prefixDiff) execute(cmd *cobra.Command, c *client.Client, read readFlag
 	if !p.json {
 		fmt.Fprintf(cmd.ErrOrStderr(), "%s between %s (-) and %s (+) at index %d\n",
 			plural(count, "key differs", "keys differ"), &p.a, &p.b, p.index)
+		if count > 0 {
+			p.hintCopy(cmd)
+		}
 	} else if count == 0 {
 		return p.printPage(cmd.OutOrStdout(), []client.Difference{})
 	}
 	return nil
+}
+
+// hintCopy names the command that applies the differences, if there is one.
+func (p *prefixDiff) hintCopy(cmd *cobra.Command) {
+	a, b := p.a.prefix, p.b.prefix
+	if strings.HasPrefix(a, b) || strings.HasPrefix(b, a) {
+		return
+	}
+	flags := "--prune" + connectionFlags(cmd)
+	if a[0] == '-' || b[0] == '-' {
+		flags += " --"
+	}
+	fmt.Fprintf(cmd.ErrOrStderr(), "to make %s equal to %s: konsul kv copy %s %s %s\n",
+		&p.b, &p.a, flags, wire.ShellQuote(a), wire.ShellQuote(b))
 }
 
 // merge prints the keys that differ, in the order of their names.

@@ -1,0 +1,37 @@
+package main
+
+import (
+	"regexp"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/neogan74/konsul/server/servertest"
+)
+
+func TestPromoteMoveAndUndo(t *testing.T) {
+	t.Setenv("KONSUL_HTTP_ADDR", servertest.New(t).Addr())
+	for _, pair := range []string{"staging/db new-secret", "prod/db old-secret", "prod/extra extra-secret"} {
+		exits(t, "kv put "+pair, 0, "is set")
+	}
+	exits(t, "kv diff staging prod", 0, "to make prod/ equal to staging/: konsul kv copy --prune staging/ prod/\n")
+	exits(t, "kv copy stagin/ prod/ --prune", 3, "has no keys")
+	exits(t, "kv copy staging prod --dry-run", 3, "ends with a slash")
+	exits(t, "kv move prod/ prod/old/", 2, "contains the other")
+	for _, line := range []string{"copy --prune", "copy --prune --json", "move", "move --json"} {
+		require.NotContains(t, exits(t, "kv "+line+" staging/ prod --dry-run", 4, "prod/db"), "secret")
+	}
+	exits(t, "kv copy staging/ prod/ --dry-run --show-stored", 4, "  -old-secret\n  +new-secret\n")
+
+	out := exits(t, "kv copy staging/ prod/ --prune -m promotion", 0, "0 keys created, 1 updated, 1 deleted")
+	require.NotContains(t, out, "secret")
+	exits(t, "kv diff staging/ prod/", 0, "0 keys differ")
+	exits(t, "kv log prod/", 0, "promotion")
+	exits(t, regexp.MustCompile(`kv undo \d+`).FindString(out), 0, "prod/extra")
+	exits(t, "kv get prod/db", 0, "old-secret")
+
+	exits(t, "kv move prod/db prod/db2", 0, "1 key created, 0 updated, 1 deleted")
+	exits(t, "kv move prod/db2 staging/", 0, "created staging/db2")
+	require.NotContains(t, exits(t, "kv move staging/ prod/", 0, "2 keys created, 0 updated, 2 deleted"), "--prune")
+	require.Equal(t, "prod/db\nprod/db2\nprod/extra\n", exits(t, "kv list", 0, "prod/db"))
+}
