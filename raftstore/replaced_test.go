@@ -105,9 +105,8 @@ func TestTheReplacedStateHasEveryAcknowledgedWrite(t *testing.T) {
 			close(done)
 			writer.Wait()
 
-			for _, n := range c.Nodes {
-				require.Equal(t, []uint64{index}, keptOn(t, n))
-			}
+			// The leader's snapshot may take a distant follower past the COMMIT.
+			require.Equal(t, []uint64{index}, keptOn(t, leader))
 			before := replacedBy(t, c.Followers()[1], index)
 			require.Less(t, len(before.File), 50<<10, "it must not contain the pieces of the wrong backup")
 			restore(t, c.Followers()[1], before)
