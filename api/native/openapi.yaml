@@ -2191,6 +2191,7 @@ components:
         message: {$ref: "#/components/schemas/ChangeMessage"}
         undoes: {$ref: "#/components/schemas/Undoes"}
         omitted: {type: integer, description: The number of further keys of this index that a grouped list leaves out.}
+        uncounted: {type: boolean, description: "A long search has ended among the parts of this change, so omitted may be too low."}
         kind: {$ref: "#/components/schemas/ChangeKind"}
         key: {type: string}
         key_encoding: {$ref: "#/components/schemas/Encoding"}
