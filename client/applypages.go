@@ -33,7 +33,7 @@ type applyPage struct {
 	more   bool
 }
 
-// pages returns at least one page. Their ranges cover the whole prefix, so that Prune misses no key.
+// pages returns at least one page. The ranges cover the whole prefix, so Prune misses no key.
 func (o *ApplyOptions) pages() []applyPage {
 	var ends []string
 	var last string

@@ -74,7 +74,7 @@ func (b Backups) Export(ctx context.Context, w io.Writer, o ExportOptions, optio
 // nothing, and neither does a conflict, for which the result comes with ErrWithheld. A stream is
 // sent once, and is written while it is read.
 //
-// After an error the result says how much was imported, and Error.Index names the unfinished change.
+// After an error the result has the counts so far, and Error.Index names the unfinished change.
 // A call with the result's From completes it. From is 0 after a failed dry run, and for a stream
 // whose node has not responded. Import only retries as long as nothing of r was read.
 //

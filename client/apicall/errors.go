@@ -216,7 +216,7 @@ func BadRequest(format string, args ...any) *Error {
 	return &Error{Code: codeBadRequest, Message: fmt.Sprintf(format, args...), Op: -1}
 }
 
-// Withheld returns the error of a call that sends no write, because its dry run has found conflicts.
+// Withheld returns the error of a call that sends no write, because its dry run has conflicts.
 func Withheld() *Error {
 	const text = "nothing is written, because keys have changed since or are locked"
 	return &Error{Status: http.StatusConflict, Code: wire.CodeWithheld, Message: text, Op: -1}

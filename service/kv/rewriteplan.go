@@ -41,8 +41,8 @@ type plannedWrite struct {
 	replaced Version
 	// wanted has the content that op gives the key; nil for a deletion.
 	wanted *record.KV
-	// from is the state that the condition of op refers to. It is nil if op has no condition, or only
-	// that the key is missing now.
+	// from is the state that the condition of op refers to. It is nil if op has no condition, or
+	// only that the key is missing now.
 	from request.View
 	// merged is set if the value keeps the edits of the replaced change.
 	merged bool

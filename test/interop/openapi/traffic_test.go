@@ -173,6 +173,9 @@ func callKeys(c *checkedClient) {
 		`{"items":{"YXBwbGllZC9h":"1"},"keys_encoding":"base64"}`).Index()
 	c.do(200, fmt.Sprint("POST /apply?prefix=applied/&prune=true&dry_run=true&from=", applied),
 		`{"items":{"applied/a":"2"}}`)
+	page := c.do(200, "POST /apply?prefix=paged/&keys_until=paged/a&more=true", `{"items":{"paged/a":"1"}}`)
+	c.do(200, fmt.Sprint("POST /apply?prefix=paged/&keys_after=paged/a&change=", page.Uint("first_index")),
+		`{"items":{"paged/b":"1"}}`)
 	c.do(200, fmt.Sprint("POST /copy?source=applied/&destination=copy/&prune=true&dry_run=true&from=", applied), "")
 	c.do(200, "POST /copy?source=applied/a&destination=moved&move=true&partial=true&message=why", "")
 	c.do(200, fmt.Sprintf("GET /diff?prefix=app&after=a&limit=100&values=true&from=%d&to=%d", first, applied), "")
@@ -309,7 +312,8 @@ func callTransfer(c *checkedClient) {
 	c.do(200, "GET /export?prefix=app/", "")
 	document := string(c.do(200, "GET /export", "").Body)
 	c.do(200, "POST /import?on_conflict=skip", document)
-	c.do(200, "POST /import?prefix=app/&dry_run=true", document)
+	planned := c.do(200, "POST /import?prefix=app/&dry_run=true", document).Uint("from")
+	c.do(200, fmt.Sprint("POST /import?prefix=app/&from=", planned), document)
 	c.do(409, "POST /import?on_conflict=fail", document)
 	c.do(400, "POST /import", `{"kv_base64":{"/w==":{"value":"?","encoding":"base64"}}}`)
 }
