@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"io"
 	"maps"
 	"os"
 	"path/filepath"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/neogan74/konsul/api/apitest"
 	fsmcommand "github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/raftstore"
 )
 
@@ -139,4 +141,25 @@ func TestAnInterruptedImportCanBeFinishedOrUndone(t *testing.T) {
 	i.wantValues(map[string]int{"new": 3000})
 	i.undoes(done)
 	i.wantValues(map[string]int{"old": 100})
+}
+
+func TestAnInterruptEndsAnImportFromASilentPipe(t *testing.T) {
+	t.Parallel()
+	i := newImportTest(t)
+	stdin, producer := io.Pipe()
+	defer producer.Close()
+	ctx, interrupt := context.WithCancel(t.Context())
+	defer interrupt()
+	out := &testkit.Log{}
+	var code atomic.Int32
+	go func() {
+		args := []string{"import", "-", "--http-addr", i.URL}
+		code.Store(int32(run(ctx, args, program{stdin: stdin, stdout: out, stderr: out}, func() {})))
+	}()
+	_, err := io.WriteString(producer, flagsDocument(0, 3000, strings.Repeat("v", 100)))
+	require.NoError(t, err)
+	testkit.Until(t, "the first part", func() bool { return i.Get("/kv/flags/00000").Status == 200 })
+	interrupt()
+	testkit.Until(t, "the end of the command", func() bool { return code.Load() != 0 })
+	require.Contains(t, out.String(), "some keys may be written")
 }

@@ -89,6 +89,7 @@ func (i *fileImport) execute(cmd *cobra.Command, c *client.Client, name string, 
 			if dryRun && !i.options.DryRun && !source.isFile {
 				return client.ImportResult{}, nil // a plan would use the stream up
 			}
+			source.endWith(cmd.Context())
 			defer source.meter.done()
 			o.DryRun = dryRun
 			result, err := c.Backups().Import(cmd.Context(), source, o)

@@ -3,6 +3,7 @@ package cli
 import (
 	"bufio"
 	"bytes"
+	"context"
 	"encoding/json"
 	"encoding/json/jsontext"
 	jsonv2 "encoding/json/v2"
@@ -35,6 +36,22 @@ func newImportSource(in io.Reader, progress io.Writer) *importSource {
 		}
 	}
 	return s
+}
+
+// endWith makes the reads of a stream end with ctx. A request does not return before the read of
+// its body does, so a silent pipe would outlast an interrupt.
+func (s *importSource) endWith(ctx context.Context) {
+	if s.isFile {
+		return
+	}
+	in := struct{ io.Reader }{s.in} // WriteTo could copy all of it at once
+	r, w := io.Pipe()
+	s.in = r
+	context.AfterFunc(ctx, func() { w.CloseWithError(context.Cause(ctx)) })
+	go func() {
+		_, err := io.Copy(w, in)
+		w.CloseWithError(err)
+	}()
 }
 
 // Read implements io.Reader.
