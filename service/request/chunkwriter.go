@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/failpoint"
 	"github.com/neogan74/konsul/internal/logformat"
 	"github.com/neogan74/konsul/internal/registry"
 	"github.com/neogan74/konsul/raftstore"
@@ -108,6 +109,7 @@ func (w *ChunkWriter) ApplyPart(txn *command.Txn, more bool) (res *command.Resul
 	w.unfinished = 0
 	if txn.More {
 		w.unfinished = change
+		failpoint.Hit("change.after-part")
 	}
 	return res, change, nil
 }

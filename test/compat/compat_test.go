@@ -263,9 +263,11 @@ func TestDataDirectoriesOpen(t *testing.T) {
 		require.NotEmpty(t, blobs)
 		n.Start()
 		n.WaitReady(testkit.Timeout)
+		f.undoLargeChanges(t, n)
 		f.checkState(t, n)
 		assert.Subset(t, pastValues(t, n.Client, "app/color"), []string{"blue", "green"})
 		assert.Contains(t, pastValues(t, n.Client, "app/deleted"), "gone")
+		undoStoredChanges(t, n)
 
 		dir := t.TempDir()
 		require.NoError(t, harness.Shell("cp %q %q", f.path("host.json"), dir))
@@ -288,6 +290,7 @@ func TestLogsAreReplayed(t *testing.T) {
 		require.NoError(t, os.RemoveAll(filepath.Join(n.DataDir, "engine")))
 		n.Start()
 		n.WaitReady(testkit.Timeout)
+		f.undoLargeChanges(t, n)
 		f.checkState(t, n)
 	})
 }
@@ -300,5 +303,6 @@ func TestBackupsAreRestored(t *testing.T) {
 		n.Start()
 		n.WaitReady(testkit.Timeout)
 		f.checkState(t, n)
+		undoOverRestored(t, n)
 	})
 }

@@ -119,6 +119,7 @@ func (f fixture) write(t *testing.T) {
 	konsul("service", "check", "web", "ttl", "--status", "warning", "--output", "slow")
 	konsul("backup", "save", f.path("increment.snap"), "--since", index[1])
 	n.Stop()
+	writeLargeChanges(t, n)
 
 	// The preallocated files become sparse, which keeps the archive small.
 	require.NoError(t, harness.Shell(`cp -r --sparse=always %[1]q %[2]q && cp %[2]q/host.json %[3]q &&

@@ -115,7 +115,8 @@ func upgrade(t *testing.T, c *harness.Cluster, old string, leaderAt int) {
 
 	noneFails(writeThrough(c.Nodes...), "before the upgrade")
 	leader := c.Leader()
-	for _, n := range slices.Insert(except(leader), leaderAt, leader) {
+	earlier := []largeChange{applyLarge(t, c, leader, "released/", 2)}
+	for step, n := range slices.Insert(except(leader), leaderAt, leader) {
 		for _, member := range c.Nodes {
 			require.EqualValues(t, logformat.First, formatOf(t, member), "while a member is old")
 		}
@@ -130,10 +131,20 @@ func upgrade(t *testing.T, c *harness.Cluster, old string, leaderAt int) {
 
 		harness.Hold(t.Context(), idle)
 		noneFails(writeThrough(c.Nodes...), "after a pause, since the upgrade of "+n.Name)
+		if step < len(c.Nodes)-1 { // an old member would not know the links between parts
+			for i, member := range c.Nodes {
+				applyLarge(t, c, member, fmt.Sprintf("mixed/%d/%d/", step, i), 2).undo(t, c.Other(member))
+			}
+			earlier = append(earlier, applyLarge(t, c, n, fmt.Sprintf("kept/%d/", step), 2))
+		}
 	}
 	for _, n := range c.Nodes {
 		testkit.Until(t, "the newest format", func() bool { return formatOf(t, n) == logformat.Newest })
 	}
+	for i, l := range append(earlier, applyLarge(t, c, leader, "raised/", 1)) {
+		l.undo(t, c.Nodes[i%len(c.Nodes)])
+	}
+	c.SameDigest()
 	for _, load := range loads {
 		load.NoWrongErrors(t)
 		c.Verify(t, load.Ledger)
