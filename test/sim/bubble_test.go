@@ -280,6 +280,12 @@ var (
 		{chance: 1, longest: time.Second},
 		{chance: 1, longest: 4 * time.Second},
 	}
+	// A run has few large changes, so faults and timeouts must meet most of them.
+	partSteps = []slowness{
+		{chance: 1, longest: 300 * time.Millisecond},
+		{chance: 0.7, longest: 2 * time.Second},
+		{chance: 0.5, longest: 5 * time.Second},
+	}
 	otherSteps = []slowness{
 		{}, {}, {}, {}, {}, {}, {}, {}, {chance: 1, longest: 50 * time.Millisecond},
 		{chance: 1, longest: 50 * time.Millisecond},
@@ -297,6 +303,8 @@ func (w *bubbleWorld) delay(name string) time.Duration {
 	case name == "apply.before-batch" || name == "raftlog.before-append" || name == raftSync ||
 		name == pipelineOverlap || strings.HasPrefix(name, "history."):
 		choices = frequentSteps
+	case name == "change.after-part":
+		choices = partSteps
 	case name == "sweep.before-start":
 		choices = sweepStarts
 	case strings.HasSuffix(name, ".scan") ||

@@ -149,7 +149,7 @@ func (l losses) expected(want, got loggedChange) loggedChange {
 
 func (c loggedChange) withoutAnnotation() loggedChange {
 	c.Message, c.Undoes = "", 0
-	c.Independent = false
+	c.Change, c.Independent = 0, false
 	if c.Kind == "deleted" {
 		c.Time, c.Author = 0, ""
 	}

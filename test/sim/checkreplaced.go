@@ -1,6 +1,9 @@
 package sim
 
-import "slices"
+import (
+	"cmp"
+	"slices"
+)
 
 // namedPerAuthor is how many keys the response to a rewrite names for each replaced author.
 const namedPerAuthor = 100
@@ -19,7 +22,7 @@ func (c *checker) checkNamedKeys(p *plan, fields keyFields, end uint64) {
 		named[got.Key] = true
 		c.checkReplaced(p, got, end)
 	}
-	counted := int(r.Created + r.Restored + r.Updated + r.Reverted + r.Deleted + r.Withheld)
+	counted := int(r.written() + r.Withheld)
 	if len(named) > counted || len(named) < min(counted, namedPerAuthor) {
 		c.report(p.call, "a rewrite names %d of its %d keys", len(named), counted)
 	}
@@ -28,20 +31,22 @@ func (c *checker) checkNamedKeys(p *plan, fields keyFields, end uint64) {
 // checkReplaced checks that a named key has its last change in a state that the node can have read,
 // up to the index end. Where the key has another content or a TTL, the compared state counts.
 func (c *checker) checkReplaced(p *plan, got loggedChange, end uint64) {
-	c.checkNotDropped(p.call, max(p.response.From, got.Index), got.Key, got.Index)
+	c.checkNotDropped(p.call, max(p.response.From, got.Index), got.Key, c.partWith(got.Index, got.Key))
 	var possible []loggedChange
 	for _, v := range c.between(p.begin, end) {
 		state := v.index
 		if now := v.keys[got.Key]; contentOf(now) != contentOf(p.old[got.Key]) || now.Deadline != 0 {
-			state = p.response.From
+			state = cmp.Or(p.partOf[got.Key], p.response.From)
 		}
 		want := c.lastChange(state, got.Key)
-		want.Independent = false
+		bare := want.withoutAnnotation()
+		want.Index = cmp.Or(want.Change, want.Index)
+		want.Change, want.Independent = 0, false
 		possible = append(possible, want)
 		got.Kind = want.Kind // the response has the kind of the new write
 		mayBeLost := want.Index <= p.lost.upTo(needOfChange(got.Key))
-		lacksDeletion := want.Kind == "deleted" && got.Index < want.Index
-		if got == want || (mayBeLost && (lacksDeletion || got == want.withoutAnnotation())) {
+		lacksDeletion := want.Kind == "deleted" && got.Index < bare.Index
+		if got == want || (mayBeLost && (lacksDeletion || got == bare)) {
 			return
 		}
 	}

@@ -53,11 +53,12 @@ const (
 type plan struct {
 	*rewrite
 	*truth
-	// old is the state at from.
-	old map[string]fsmtest.KV
+	// old is the state at from, and target that at to. In the undo of a large change they have only
+	// its keys, each after and before its part. partOf then has the index of that part.
+	old, target map[string]fsmtest.KV
+	partOf      map[string]uint64
 	// begin is an index that was committed before the request was sent.
-	begin uint64
-	// allOrNothing ignores the size, because all rewrites of the workload fit into one transaction.
+	begin        uint64
 	allOrNothing bool
 	lost         losses
 }
@@ -75,7 +76,7 @@ func (p *plan) selects(key string) bool {
 
 // isUntouched reports whether a key has the same version at to and at from.
 func (p *plan) isUntouched(key string) bool {
-	return p.old[key].Modify == p.at(p.to).keys[key].Modify
+	return p.old[key].Modify == p.target[key].Modify
 }
 
 // wanted returns the content that the request asks for. An apply without flags keeps those of
@@ -83,7 +84,7 @@ func (p *plan) isUntouched(key string) bool {
 func (p *plan) wanted(key string, stored fsmtest.KV) content {
 	value, isItem := p.items[key]
 	if !isItem {
-		return contentOf(p.at(p.to).keys[key])
+		return contentOf(p.target[key])
 	}
 	item := content{exists: true, expires: p.ttls[key] != 0, value: value, flags: stored.Flags}
 	if p.flags != nil {
@@ -98,7 +99,7 @@ func (p *plan) hasWantedTTL(key string, stored fsmtest.KV) []bool {
 	if p.ttls[key] != 0 && stored.Deadline != 0 {
 		return []bool{true, false}
 	}
-	return []bool{!expiresEarlier(stored, p.at(p.to).keys[key])}
+	return []bool{!expiresEarlier(stored, p.target[key])}
 }
 
 // decide returns the possible decisions of a node that finds now as the newest state of a key.
@@ -132,7 +133,7 @@ func (p *plan) decideWith(key string, now fsmtest.KV, hadTTL, hasTTL bool) decis
 		return keyUnchanged
 	case old.Session != "":
 		return keyLocked
-	case p.deletesKeys[p.at(p.to).keys[key].Session]:
+	case p.deletesKeys[p.target[key].Session]:
 		return keySkipped
 	case now.Modify == old.Modify || changedBack:
 		return keyWritable
@@ -150,7 +151,7 @@ func (p *plan) decisions(end uint64) map[string][]decision {
 	for key := range p.items {
 		all[key] = nil
 	}
-	for _, v := range append([]version{{keys: p.old}, *p.at(p.to)}, states...) {
+	for _, v := range append([]version{{keys: p.old}, {keys: p.target}}, states...) {
 		for key := range v.keys {
 			if p.selects(key) {
 				all[key] = nil
@@ -170,7 +171,7 @@ func (p *plan) decisions(end uint64) map[string][]decision {
 		if needsWrite && p.items == nil && p.wanted(key, old).expires {
 			possible = append(possible, keySkipped) // the node only estimates cluster time
 		}
-		if needsWrite && p.at(p.to).keys[key].Session != "" && p.to < p.lost.upTo(need{}) {
+		if needsWrite && p.target[key].Session != "" && p.to < p.lost.upTo(need{}) {
 			possible = append(possible, keySkipped) // the history may lack the session
 		}
 		if p.mayOverlook(key) {
@@ -189,7 +190,7 @@ func (p *plan) mayOverlook(key string) bool {
 		return false
 	}
 	if p.isUndo {
-		claimsAll := p.status == http.StatusOK && !p.response.Incomplete
+		claimsAll := p.hasReport() && !p.response.Incomplete
 		// An undo is complete without the writes that have changed nothing.
 		isUnneeded := contentOf(p.old[key]) == p.wanted(key, p.old[key])
 		return (isUnneeded || (p.partial && !claimsAll)) && p.to < p.lost.upTo(needOfChange(key))
@@ -201,12 +202,21 @@ func (p *plan) mayOverlook(key string) bool {
 // checkRewrites checks the responses to rewrites, and that a request permits each of their entries.
 // It removes the outcomes of these entries, which checkWrites cannot match.
 func (c *checker) checkRewrites(h *history) {
+	for _, l := range h.largeLogs {
+		c.checkLargeLog(l)
+	}
 	var plans []*plan
 	for _, r := range h.rewrites {
-		seen := c.seenBefore(r.sent).index
+		seen, end := c.seenBefore(r.sent).index, h.lastIndexDuring(r.call)
 		from := cmp.Or(r.from, max(r.response.From, seen))
-		p := &plan{rewrite: r, truth: c.truth, old: c.at(from).keys, begin: max(from, seen), lost: c.lossesOf(r.call)}
+		p := &plan{rewrite: r, truth: c.truth, begin: max(from, seen), lost: c.lossesOf(r.call)}
+		p.old, p.target = c.at(from).keys, c.at(r.to).keys
 		p.allOrNothing = !r.partial && (r.items != nil || r.isUndo)
+		if r.isUndo && c.changeAt(from) != 0 {
+			var later []*plan
+			p, from, later = p.undoOfParts(end)
+			plans = append(plans, later...)
+		}
 		plans = append(plans, p)
 		if r.isUndo {
 			c.checkUndo(p)
@@ -214,11 +224,13 @@ func (c *checker) checkRewrites(h *history) {
 			c.checkRefusal(r.call, cmp.Or(r.to, r.from), needOfPrefix(r.prefix))
 		}
 		switch {
-		case r.status != http.StatusOK:
+		case !r.hasReport():
+			c.checkInterruption(p)
 		case r.response.From != from:
 			c.report(r.call, "a rewrite has compared index %d instead of %d", r.response.From, from)
 		default:
-			end := h.lastIndexDuring(r.call)
+			c.checkWithheld(p)
+			c.checkChangeOf(p, end)
 			fields := p.fields(end)
 			c.checkCounts(p, fields)
 			c.checkNamedKeys(p, fields, end)
@@ -228,7 +240,7 @@ func (c *checker) checkRewrites(h *history) {
 		txn, _ := e.Message.(*command.Txn)
 		ops := txn.GetThen()
 		isRewrite := len(ops) > 0 && ops[0].Cas != nil && isRewritten(string(ops[0].Key))
-		if !isRewrite && txn.GetUndoes() == 0 {
+		if !isRewrite && txn.GetUndoes() == 0 && txn.GetChange() == 0 {
 			continue
 		}
 		identity := identityOf(txn, e.Key, e.author)
@@ -254,7 +266,8 @@ func (h *history) lastIndexDuring(c *call) uint64 {
 }
 
 // checkRewriteEntry checks that a request permits an entry: the one that was acknowledged with it,
-// or else one that has failed. After any error, a rewrite may still write at any later time.
+// or else one that has failed or names its change.
+// After any error, a rewrite may still write at any later time.
 func (c *checker) checkRewriteEntry(plans []*plan, index uint64, txn *command.Txn) {
 	i := slices.IndexFunc(plans, func(p *plan) bool { return p.entry() == index })
 	if i >= 0 {
@@ -264,11 +277,23 @@ func (c *checker) checkRewriteEntry(plans []*plan, index uint64, txn *command.Tx
 		}
 		return
 	}
+	var reason error
 	for _, p := range slices.Backward(plans) {
-		mayHaveWritten := p.status != http.StatusOK && !errors.Is(p.err, errNotSent)
-		if mayHaveWritten && p.permits(index, txn) == nil {
+		hasPart := slices.Contains(p.response.Indexes, c.at(index).change) && index < p.entry()
+		if !hasPart && (p.hasReport() || errors.Is(p.err, errNotSent)) {
+			continue
+		}
+		err := p.permits(index, txn)
+		if err == nil {
 			return
 		}
+		if hasPart {
+			reason = fmt.Errorf("%w\n\t%v", err, p.call)
+		}
+	}
+	if reason != nil {
+		c.problems = append(c.problems, problem{text: fmt.Sprintf("entry %d of a rewrite is wrong: %v", index, reason)})
+		return
 	}
 	c.problems = append(c.problems, problem{
 		text: fmt.Sprintf("no rewrite permits entry %d: %.300s", index, fmt.Sprint(txn)),
@@ -283,7 +308,7 @@ func (p *plan) permits(index uint64, txn *command.Txn) error {
 	if index <= p.begin {
 		return errors.New("it is older than the request")
 	}
-	if txn.Undoes != p.undoes() {
+	if txn.Undoes != p.undoes() && (txn.Undoes != p.from || !p.mayMissLink()) {
 		return fmt.Errorf("it is marked as the undo of index %d instead of %d", txn.Undoes, p.undoes())
 	}
 	if p.lacksKeys() {
@@ -291,6 +316,9 @@ func (p *plan) permits(index uint64, txn *command.Txn) error {
 	}
 	if p.isUndo && !p.hasChange() {
 		return errors.New("it undoes a change that does not exist")
+	}
+	if txn.Change != 0 && (!p.isOwnChange(txn.Change) || p.at(txn.Change).author != p.at(index).author) {
+		return fmt.Errorf("it continues index %d, which begins no change of this request", txn.Change)
 	}
 	for _, op := range txn.Then {
 		key := string(op.Key)
@@ -312,15 +340,29 @@ func (p *plan) permits(index uint64, txn *command.Txn) error {
 		delete(others, string(op.Key))
 	}
 	mayOmit := func(d decision) bool {
+		if d == keyWritable {
+			return txn.More
+		}
 		withholds := p.allOrNothing && (d == keyConflict || d == keyLocked)
-		return d != keyWritable && !withholds
+		return !withholds || len(txn.Then) == 0 // an empty part only ends its change
 	}
 	for key, possible := range others {
-		if !slices.ContainsFunc(possible, mayOmit) {
+		// A large change looks for conflicts only before its first part.
+		isLateConflict := p.isLarge() && slices.Contains(possible, keyConflict) && len(possible) > 1
+		if !isLateConflict && !slices.ContainsFunc(possible, mayOmit) {
 			return fmt.Errorf("it writes only a part, without %s %v", key, possible)
 		}
 	}
 	return nil
+}
+
+// checkWithheld checks that a request is an error exactly if keys differ and it writes none.
+func (c *checker) checkWithheld(p *plan) {
+	r := p.response
+	want := !p.dryRun && r.written() == 0 && r.Conflicts+r.Skipped > 0
+	if want != (p.status == http.StatusConflict) {
+		c.report(p.call, "the status of a rewrite contradicts its counts")
+	}
 }
 
 // checkCounts checks that each count of a response is between the number of keys that must be in
@@ -408,7 +450,7 @@ func (p *plan) fieldsFor(key string, possible []decision, withholds bool) map[de
 			fields[keyUnchanged] = true
 			// The node takes a write with the same token for an earlier attempt.
 			isAsWanted := func(v version) bool { return contentOf(v.keys[key]) == wanted }
-			if last != 0 && p.entry() == 0 && slices.ContainsFunc(p.between(first, last), isAsWanted) {
+			if last != 0 && (p.entry() == 0 || p.isLarge()) && slices.ContainsFunc(p.between(first, last), isAsWanted) {
 				fields[written] = true
 			}
 		case d != keyWritable:

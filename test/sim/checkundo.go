@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"maps"
 	"net/http"
 	"slices"
 )
@@ -16,11 +17,11 @@ func (c *checker) checkUndo(p *plan) {
 		if !p.lacksKeys() && !mayLackAnnotation {
 			c.report(p.call, "an undo is refused without a cause")
 		}
-	case p.status == http.StatusOK && p.lacksKeys():
+	case p.hasReport() && p.lacksKeys():
 		c.report(p.call, "an undo without keys accepts independent writes")
-	case p.status == http.StatusNotFound && p.hasChange():
+	case p.status == http.StatusNotFound && p.hasChange() && !p.mayMissLink():
 		c.report(p.call, "an undo does not find its change")
-	case p.status == http.StatusOK && !p.hasChange():
+	case p.hasReport() && !p.hasChange():
 		c.report(p.call, "an undo finds a change that does not exist")
 	case p.response.Incomplete && (!p.partial || p.keys != nil || p.to >= p.undoLostUpTo()):
 		c.report(p.call, "an undo is incomplete without a cause")
@@ -35,13 +36,16 @@ func (p *plan) lacksKeys() bool {
 // undoes returns the index that the entry of a rewrite must name as undone; 0 = none.
 func (r *rewrite) undoes() uint64 {
 	if r.isUndo {
-		return r.from
+		return r.to + 1
 	}
 	return 0
 }
 
 // undoneKeys returns the named keys of an undo, or else all keys of its change.
 func (p *plan) undoneKeys() (keys []string) {
+	if p.keys == nil && p.partOf != nil {
+		return slices.Collect(maps.Keys(p.partOf))
+	}
 	v := p.at(p.from)
 	if p.keys != nil || v.index != p.from {
 		return p.keys

@@ -82,6 +82,7 @@ func (r *run) startClients() {
 	}
 	r.startQuietAndBusyClients()
 	r.startBlobClients()
+	r.startLargeChanges()
 	r.startFollowers()
 	r.startCrowd(4*pause, (*client).writeInCrowd)
 	r.startCrowd(4*pause, (*client).getInCrowd)

@@ -32,6 +32,8 @@ type history struct {
 	// restores has those that were acknowledged, and returns the requests that take them back.
 	restores []acknowledgedRestore
 	returns  []restoreReturn
+	// largeLogs has what a client has read after each large change.
+	largeLogs []*largeLog
 	// limits and damaged, the ids of the nodes with a damaged file, explain a loss of the past.
 	limits  HistoryLimits
 	damaged []string

@@ -28,6 +28,11 @@ type version struct {
 	// message and undoes are those of the entry's transaction.
 	message string
 	undoes  uint64
+	// change names the large change of which the entry is a part; 0 = none. more is set unless it
+	// is the last part.
+	change uint64
+	more   bool
+	author string
 	// independent is set if several parts of the entry have changed keys.
 	independent bool
 	// now is the cluster time in the state, in nanoseconds.
@@ -71,6 +76,8 @@ type truth struct {
 	versions []version // in order of index
 	// outcomes has the entries of each identity.
 	outcomes map[string][]outcome
+	// parts has the ascending indexes of each large change, by its name.
+	parts map[uint64][]uint64
 	// deletesKeys is true for the id of a session whose end deletes its keys.
 	deletesKeys map[string]bool
 	// starts has the indexes of the restores, and of the entries that drop the whole history.
@@ -181,6 +188,7 @@ func replay(journal []Applied) (*truth, error) {
 	r.log = log
 	r.revokedAt = map[string]uint64{}
 	r.deletesKeys = map[string]bool{}
+	r.parts = map[uint64][]uint64{}
 	r.versions, r.outcomes = []version{{}}, map[string][]outcome{}
 	for _, e := range log {
 		if index, ok := backupIndexOf(e.Message); ok {
@@ -292,7 +300,12 @@ func (v *version) changingParts(bulk *command.Bulk) (n int) {
 func (r *replayer) applyToModel(e logEntry) *command.Result {
 	r.model.Index, r.model.Changes = e.index-1, nil
 	result := r.model.Apply(e.Command)
-	r.addVersion(e)
+	v := r.addVersion(e)
+	txn, _ := e.Message.(*command.Txn)
+	if result.GetCode() == command.Result_OK && (txn.GetMore() || txn.GetChange() != 0) {
+		v.change, v.more = cmp.Or(txn.Change, v.index), txn.More
+		r.parts[v.change] = append(r.parts[v.change], v.index)
+	}
 	return result
 }
 
@@ -356,6 +369,7 @@ func (r *replayer) addVersion(e logEntry) *version {
 		host:     hostFrom(m.Registry.Nodes[hostName], m.Registry.Checks[hostLease]),
 		message:  txn.GetMessage(),
 		undoes:   txn.GetUndoes(),
+		author:   e.author,
 		sessions: maps.Clone(m.Registry.Sessions),
 		revoked:  r.versions[len(r.versions)-1].revoked,
 	})

@@ -25,7 +25,7 @@ const (
 // compare-and-set, because the checker recognizes the entries of rewrites by that.
 func isRewritten(key string) bool {
 	return strings.HasPrefix(key, configPrefix) || strings.HasPrefix(key, orderPrefix) || isSetting(key) ||
-		key == busyKey
+		key == busyKey || strings.HasPrefix(key, largeFolders)
 }
 
 // configKeys has a key that begins with another, so that an exact name differs from a prefix.
@@ -58,6 +58,7 @@ type rewriteResponse struct {
 	wire.Applied
 	Restored, Reverted uint64
 	Incomplete         bool
+	Unfinished         bool
 	Keys               []loggedChange `json:"keys"`
 }
 
@@ -92,6 +93,16 @@ func (r *rewrite) request() request {
 	return request{method: http.MethodPost, target: withQuery("/rollback", query)}
 }
 
+// written returns the number of keys that the response counts as written.
+func (r rewriteResponse) written() uint64 {
+	return r.Created + r.Restored + r.Updated + r.Reverted + r.Deleted
+}
+
+// hasReport reports whether the response counts the keys.
+func (r *rewrite) hasReport() bool {
+	return r.status == http.StatusOK || r.failure.Code == wire.CodeWithheld
+}
+
 // entry returns the index of the request's own acknowledged write, or 0. The last index in the body
 // may also be that of an earlier attempt, but the header then has another one.
 func (r *rewrite) entry() uint64 {
@@ -110,7 +121,7 @@ func (c *client) rewrite(r rewrite) (attempt *rewrite) {
 		_ = sleep.For(c.run.ctx, upTo(c.rand, 300*time.Millisecond)) // the request then fails
 		ch.request.timeout = c.timeout()
 		attempt = c.run.sendRewrite(c.anyNode(), r, ch.request)
-		if attempt.status == http.StatusOK && c.rand.IntN(8) > 0 {
+		if attempt.hasReport() && c.rand.IntN(8) > 0 {
 			break
 		}
 	}
@@ -160,9 +171,9 @@ func (c *client) useRewrites() {
 		}
 		r.from = max(r.from, c.rewrite(plan).response.From)
 	}
-	index := c.rewrite(r).entry()
-	if index != 0 && c.rand.IntN(3) == 0 {
-		c.rewrite(c.configUndo(index))
+	written := c.rewrite(r).response.Indexes
+	if len(written) > 0 && c.rand.IntN(3) == 0 {
+		c.rewrite(c.configUndo(written[0]))
 	}
 }
 

@@ -38,7 +38,7 @@ var (
 // failpoints are global, and so that a panic or a hang also has a seed and a timeline.
 func TestSimulation(t *testing.T) {
 	end := time.Now().Add(*runFor)
-	var passed, failed, thinned, copied, interrupted, overlapped atomic.Int64
+	var passed, failed, thinned, copied, interrupted, overlapped, large, unfinished atomic.Int64
 	var wg sync.WaitGroup
 	for range *workers {
 		wg.Go(func() {
@@ -48,6 +48,8 @@ func TestSimulation(t *testing.T) {
 				copied.Add(int64(strings.Count(timeline, copiedLine)))
 				interrupted.Add(int64(strings.Count(timeline, interruptedLine)))
 				overlapped.Add(int64(strings.Count(timeline, overlappedLine)))
+				large.Add(int64(strings.Count(timeline, largeLine)))
+				unfinished.Add(int64(strings.Count(timeline, unfinishedLine)))
 				if ok {
 					passed.Add(1)
 				} else {
@@ -61,9 +63,11 @@ func TestSimulation(t *testing.T) {
 		passed.Load(), failed.Load(), thinned.Load())
 	t.Logf("collections have written %d files of blobs; crash-collecting has killed %d nodes",
 		copied.Load(), interrupted.Load())
+	t.Logf("clients have found large changes %d times, %d times unfinished", large.Load(), unfinished.Load())
 	t.Logf("messages have overlapped in %d runs", overlapped.Load())
 	if *seed == 0 && passed.Load() >= 40 {
 		require.Positive(t, overlapped.Load(), "the distances of the nodes no longer open a window")
+		require.Positive(t, large.Load(), "the workload no longer has large changes")
 	}
 }
 

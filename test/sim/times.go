@@ -77,7 +77,8 @@ type loggedChange struct {
 	Author  string
 	Message string
 	Undoes  uint64
-	// Independent is only in the log, not in diffs or the results of rewrites.
+	// Change and Independent are only in the log, not in diffs or the results of rewrites.
+	Change      uint64
 	Independent bool
 }
 
@@ -139,6 +140,7 @@ func (t *truth) changesUpTo(index uint64, prefix string) iter.Seq[loggedChange] 
 				change := logged(e.entry, e.deleted)
 				change.Message = v.message
 				change.Undoes = v.undoes
+				change.Change = v.change
 				change.Independent = v.independent
 				if !yield(change) {
 					return

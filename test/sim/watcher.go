@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/clock/sleep"
 )
 
@@ -118,7 +119,9 @@ func (w *watcher) readEvents(s *stream, body io.Reader, silence *time.Timer) {
 func serverSentEvents(body io.Reader, silence *time.Timer) iter.Seq[map[string]string] {
 	return func(yield func(map[string]string) bool) {
 		fields := map[string]string{}
-		for lines := bufio.NewScanner(body); lines.Scan(); {
+		lines := bufio.NewScanner(body)
+		lines.Buffer(nil, 2*command.MaxValueLen)
+		for lines.Scan() {
 			silence.Reset(deadAfter)
 			if name, value, found := strings.Cut(lines.Text(), ": "); found {
 				fields[name] = value
