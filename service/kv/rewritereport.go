@@ -30,6 +30,8 @@ type report struct {
 	skipped                                                           leftKeys
 	// named has keys that are written, or would be without dryRun and allOrNothing.
 	named, namedConflicts namedKeys
+	// earlierNamed has the places in named of the keys that an earlier attempt has written.
+	earlierNamed []int
 	// locked is set if a skipped key is held by a session. The other skipped keys withhold nothing,
 	// because their old values were only meant to last as long as a TTL or a session.
 	locked bool
@@ -75,6 +77,9 @@ func (r *report) withhold() {
 	if r.withheld > 0 {
 		r.unchanged += r.earlier
 		r.created, r.updated, r.deleted, r.earlier = 0, 0, 0, 0
+		for _, i := range slices.Backward(r.earlierNamed) {
+			r.named.list = slices.Delete(r.named.list, i, i+1)
+		}
 	}
 }
 
@@ -89,7 +94,11 @@ func (r *report) addEarlier(e *earlierAttempt) {
 	r.unchanged -= uint64(len(e.writes))
 	r.earlier += uint64(len(e.writes))
 	r.earlierChanges = append(r.earlierChanges, e.change)
+	first := len(r.named.list)
 	r.addApplied(e.writes, e.last)
+	for i := first; i < len(r.named.list); i++ {
+		r.earlierNamed = append(r.earlierNamed, i)
+	}
 }
 
 func (r *report) addApplied(writes []plannedWrite, part uint64) {

@@ -328,3 +328,15 @@ func TestTheClientReturnsAWithheldResultWithItsError(t *testing.T) {
 	require.ErrorIs(t, err, client.ErrWithheld)
 	require.EqualValues(t, 1, rollback.Conflicts)
 }
+
+func TestAWithheldRetryDoesNotNameTheKeysOfTheFirstAttempt(t *testing.T) {
+	t.Parallel()
+	n := startPartsNode(t, apitest.NewLocal(t))
+	target := fmt.Sprint("/apply?prefix=p/&from=", n.Published())
+	n.failAt(3)
+	n.Post(target, manyItems(threeParts, "v")).Want(504)
+	n.other.Put("/kv/p/999", "later").Want(200)
+	retry := n.Post(target, manyItems(threeParts, "v")).Want(409, "withheld")
+	require.EqualValues(t, 2, retry.Uint("withheld"))
+	require.NotContains(t, string(retry.Body), `"key":"p/0"`)
+}
