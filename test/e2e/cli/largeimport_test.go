@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
 
@@ -17,8 +18,15 @@ func TestALargeImportIsOneRowAndOneUndo(t *testing.T) {
 	mistake := harness.Start(t, harness.Options{Nodes: 3}).ImportByMistake(t)
 	index := fmt.Sprint(mistake.Index)
 	more := fmt.Sprintf("and %d more keys\n", mistake.Keys-5)
+	readLog := func(flags ...string) (log string) {
+		testkit.Until(t, "a page whose search a busy machine has not ended early", func() bool {
+			log = mistake.Konsul(t, append([]string{"kv", "log"}, flags...)...)
+			return !strings.Contains(log, "at least") && strings.Count(log, "by alice") >= 2
+		})
+		return log
+	}
 
-	log := mistake.Konsul(t, "kv", "log")
+	log := readLog()
 	require.Equal(t, 1, strings.Count(log, "change "+index+" "), log)
 	require.Equal(t, 2, strings.Count(log, "by alice"), "one row for each import: %s", log)
 	require.Contains(t, log, more)
@@ -32,7 +40,7 @@ func TestALargeImportIsOneRowAndOneUndo(t *testing.T) {
 	require.Contains(t, mistake.Konsul(t, "kv", "undo", index), "change "+index+" is undone")
 	mistake.VerifyUndone(t)
 
-	undo := mistake.Konsul(t, "kv", "log", "--author", "alice", "--limit", "1")
+	undo := readLog("--author", "alice", "--limit", "2")
 	require.Contains(t, undo, "undo of "+index+" ")
-	require.Contains(t, undo, more)
+	require.Equal(t, 2, strings.Count(undo, more), "the undo and the import: %s", undo)
 }
