@@ -12,12 +12,13 @@ import (
 // earlierAttempt finds the change with which the caller has written a chunk already. Its response
 // may have been lost, so the result of the retry must have its index, for an undo.
 type earlierAttempt struct {
-	// The change has this author and this mark, and an index above after.
+	// The change has this author and this mark, and a name above after.
 	author        string
 	undoes, after uint64
 
 	// change names the newest such change so far, and last is its newest known part; 0 = none.
 	change, last uint64
+	isLarge      bool
 	// writes is the part of the chunk that it has written.
 	writes []plannedWrite
 }
@@ -25,8 +26,8 @@ type earlierAttempt struct {
 // consider examines a write whose result v has already.
 //
 // An attempt completes the chunk in one change, so only the newest one counts. An older one is
-// something else, such as a key that the user has repaired by hand. An attempt never shares its
-// index with independent writes.
+// something else, such as a key that the user has repaired by hand. So is a small change beside a
+// large one. An attempt never shares its index with independent writes.
 func (e *earlierAttempt) consider(ctx context.Context, v request.View, w plannedWrite) error {
 	last, err := newestVersion(ctx, v, w.op.Key)
 	if err != nil || last.Index <= e.after || last.Author != e.author {
@@ -35,11 +36,14 @@ func (e *earlierAttempt) consider(ctx context.Context, v request.View, w planned
 	if last.Index != e.last { // the keys of a chunk mostly share one annotation
 		err = last.readAnnotation(v)
 		change := cmp.Or(last.Change, last.Index)
-		if err != nil || last.independent || last.Undoes != e.undoes || change < e.change {
+		if err != nil || last.independent || last.Undoes != e.undoes || change <= e.after {
 			return err
 		}
-		if change > e.change {
-			e.change, e.last, e.writes = change, 0, nil
+		if isLarge := last.Change > 0; change != e.change {
+			if (isLarge == e.isLarge && change < e.change) || (e.isLarge && !isLarge) {
+				return nil
+			}
+			e.change, e.isLarge, e.last, e.writes = change, isLarge, 0, nil
 		}
 		e.last = max(e.last, last.Index)
 	}
