@@ -66,7 +66,7 @@ func (i *importTest) exits(line string, code int, text string) string {
 // undoes runs the first `konsul kv undo` in output.
 func (i *importTest) undoes(output string) {
 	i.t.Helper()
-	i.exits(regexp.MustCompile(`kv undo \d+`).FindString(output), 0, "is undone")
+	exits(i.t, regexp.MustCompile(`kv undo \d+ --http-addr [\w:/.]+`).FindString(output), 0, "is undone")
 }
 
 // wantValues checks how many keys have each value.

@@ -66,8 +66,8 @@ type committer struct {
 	commitOptions
 	// chunked is set if the writes need more than one chunk. It is set before the first is written.
 	chunked bool
-	// finished names the last change of an earlier attempt that has all its parts.
-	finished uint64
+	// examined names the last change of an earlier attempt whose parts resume has looked up.
+	examined uint64
 }
 
 // write applies a chunk without the keys that have changed since from, or withholds it. Conflicts
@@ -86,6 +86,9 @@ func (c *committer) write(chunk []plannedWrite, more bool) error {
 			if applied, err := c.propose(chunk, more); err != nil || applied {
 				return err
 			}
+			if repeat := firstRepeat(chunk); repeat > 0 {
+				return c.writeInTwo(chunk[:repeat], chunk[repeat:], more)
+			}
 		}
 		var err error
 		chunk, err = c.withoutChanged(chunk) // also without a proposal, so that the result has all conflicts
@@ -98,6 +101,27 @@ func (c *committer) write(chunk []plannedWrite, more bool) error {
 		}
 	}
 	return nil
+}
+
+// firstRepeat returns the place of the first write whose key an earlier one has; 0 if there is none.
+// Its condition can never hold in the same transaction. An import may have a key twice, and so may
+// two parts of a change that is undone.
+func firstRepeat(chunk []plannedWrite) int {
+	seen := make(map[string]bool, len(chunk))
+	for i, w := range chunk {
+		if seen[string(w.op.Key)] {
+			return i
+		}
+		seen[string(w.op.Key)] = true
+	}
+	return 0
+}
+
+func (c *committer) writeInTwo(first, second []plannedWrite, more bool) error {
+	if err := c.write(first, true); err != nil {
+		return err
+	}
+	return c.write(second, more)
 }
 
 // finish follows the last chunk. If that had nothing to write, an empty part ends the change.

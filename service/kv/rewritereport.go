@@ -42,9 +42,9 @@ type report struct {
 	// ownChanges and earlierChanges name the changes with these keys. last is their newest part.
 	ownChanges, earlierChanges []uint64
 	last                       uint64
-	// replacesEarlier is set if a request would have continued an interrupted attempt. Any other
-	// change that it finds is then that of another command.
-	replacesEarlier bool
+	// finished names the last earlier change that has all its parts. If this request has something
+	// left to write, that change belongs to another command, such as a partial undo.
+	finished uint64
 }
 
 func (r *report) close() {
@@ -109,9 +109,9 @@ func (r *report) addApplied(writes []plannedWrite, part uint64) {
 
 // changes returns the indexes for the result.
 func (r *report) changes() wire.Written {
-	names := r.ownChanges
-	if len(names) == 0 || !r.replacesEarlier {
-		names = slices.Concat(names, r.earlierChanges)
+	names := slices.Concat(r.ownChanges, r.earlierChanges)
+	if len(r.ownChanges) > 0 {
+		names = slices.DeleteFunc(names, func(name uint64) bool { return name == r.finished })
 	}
 	if len(names) == 0 {
 		return wire.Written{}

@@ -57,15 +57,16 @@ func (c *committer) resume(v request.View, e *earlierAttempt, isWholeChunk bool)
 	if e.change == 0 {
 		return nil
 	}
-	if c.chunked && c.writer.Unfinished() == 0 && e.change != c.finished {
+	if c.chunked && c.writer.Unfinished() == 0 && e.change != c.examined {
 		parts, err := v.Parts(c.ctx, e.change)
 		if err != nil {
 			return err
 		}
+		c.examined = e.change
 		if parts.Unfinished {
 			c.writer.Continue(e.change)
-		} else {
-			c.finished = e.change
+		} else if parts.Large && parts.Lost == nil {
+			c.report.finished = e.change
 		}
 	}
 	if isWholeChunk || e.change == c.writer.Unfinished() {

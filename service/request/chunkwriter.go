@@ -93,14 +93,11 @@ func (w *ChunkWriter) Apply(m proto.Message) (res *command.Result, err error) {
 	return res, nil
 }
 
-// LinksParts reports whether the parts of a large change can name it. Until the log has that format,
-// each is a change of its own.
-func (w *ChunkWriter) LinksParts() bool { return w.backend.node.Format() >= logformat.V7 }
-
 // ApplyPart is Apply for the next transaction of one change. more says that others may follow, and
-// the last one must then be applied even if it is empty. change names the change.
+// the last one must then be applied even if it is empty. change names the change. Until the log has
+// the format for that, each part is a change of its own.
 func (w *ChunkWriter) ApplyPart(txn *command.Txn, more bool) (res *command.Result, change uint64, err error) {
-	txn.Change, txn.More = w.unfinished, more && w.LinksParts()
+	txn.Change, txn.More = w.unfinished, more && w.backend.node.Format() >= logformat.V7
 	res, err = w.Apply(txn)
 	if err != nil || res.Code != command.Result_OK {
 		return res, 0, err

@@ -242,6 +242,7 @@ func TestAHiddenPartPreventsTheUndoOfALargeChange(t *testing.T) {
 	secret, _ := n.Token(t, `{"keys":{"p/0":"write"}}`, 0)
 	stranger, _ := n.Token(t, `{"keys":{"q":"write"}}`, 0)
 	require.Equal(t, []string{row(name, 1, false)}, largeRows(t, s, "", "X-Konsul-Token", secret))
+	require.Equal(t, []uint64{name}, changesPage(t, s, fmt.Sprint("change=", name), "X-Konsul-Token", secret).Parts)
 	require.Empty(t, changesPage(t, s, fmt.Sprint("change=", name), "X-Konsul-Token", stranger).Parts)
 	s.Post(undoIndex(name), "", "X-Konsul-Token", stranger).Want(404, "not_found")
 	s.Post(undoIndex(name), "", "X-Konsul-Token", secret).Want(403, "forbidden")
@@ -339,4 +340,66 @@ func TestAWithheldRetryDoesNotNameTheKeysOfTheFirstAttempt(t *testing.T) {
 	retry := n.Post(target, manyItems(threeParts, "v")).Want(409, "withheld")
 	require.EqualValues(t, 2, retry.Uint("withheld"))
 	require.NotContains(t, string(retry.Body), `"key":"p/0"`)
+}
+
+// putParts applies the parts of a change, each of which sets one key. Only the last ends it.
+func (n *partsNode) putParts(keys []string, between func(part int)) (name uint64) {
+	for i, key := range keys {
+		op := &command.Op{Kind: command.Op_SET, Key: []byte(key), Value: []byte("v")}
+		txn := &command.Txn{Change: name, More: i < len(keys)-1, Then: []*command.Op{op}}
+		name = cmp.Or(name, n.Apply0(txn, command.Type_TYPE_TXN).Index)
+		between(i)
+	}
+	return name
+}
+
+func TestAKeyInTwoPartsIsUndone(t *testing.T) {
+	t.Parallel()
+	n := startPartsNode(t, apitest.NewLocal(t))
+	n.other.Put("/kv/p/k", "old").Want(200)
+	name := n.putParts([]string{"p/k", "p/k"}, func(part int) {
+		if part == 0 {
+			n.other.Put("/kv/p/k", "old").Want(200)
+		}
+	})
+	n.failAt(20) // instead of proposing forever
+	n.Post(undoIndex(name), "").Want(200)
+	require.Equal(t, "old", n.Get("/kv/p/k").String("value"))
+}
+
+func TestTheNameOfAChangeOutlastsItsFirstPart(t *testing.T) {
+	t.Parallel()
+	n := startPartsNode(t, apitest.NewLocal(t))
+	name := n.putParts([]string{"p/a", "p/b"}, func(part int) {
+		if part == 0 {
+			n.DropHistory()
+		}
+	})
+	n.Post(undoIndex(name), "").Want(410, "compacted")
+	require.EqualValues(t, 1, n.Post(undoIndex(name)+"&partial", "").Want(200).Uint("deleted"))
+}
+
+func TestARetryContinuesOnlyTheChangeThatItHasBegun(t *testing.T) {
+	t.Parallel()
+	n := startPartsNode(t, apitest.NewLocal(t))
+	target := fmt.Sprint("/apply?prefix=p/&from=", n.Published())
+	n.failAt(3)
+	name := n.Post(target, manyItems(threeParts, "v")).Want(504).Uint("index")
+
+	later := fmt.Sprint("/apply?prefix=p/&dry_run&from=", name)
+	require.Zero(t, n.Post(later, manyItems(threeParts, "v")).Object()["first_index"], "it began after the first part")
+	n.other.Put("/kv/p/0", "v").Want(200) // a repair by hand in each part
+	n.other.Put("/kv/p/996", "v").Want(200)
+	require.Equal(t, name, n.Post(target, manyItems(threeParts, "v")).Want(200).Uint("first_index"))
+}
+
+func TestTheRestOfAPartialUndoIsAChangeOfItsOwn(t *testing.T) {
+	t.Parallel()
+	n := startPartsNode(t, apitest.NewLocal(t))
+	name := n.Post("/apply?prefix=p/", manyItems(threeParts, "v")).Uint("first_index")
+	later := n.other.Put("/kv/p/0", "later").Index()
+	n.Post(undoIndex(name)+"&partial", "").Want(200)
+	n.Post(undoIndex(later), "").Want(200)
+	n.Post(undoOf(n.Post(undoIndex(name), "").Want(200)), "").Want(200)
+	require.Equal(t, 1, n.count("p/"))
 }

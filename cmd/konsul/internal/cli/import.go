@@ -106,7 +106,7 @@ func (i *fileImport) execute(cmd *cobra.Command, c *client.Client, name string, 
 			if !source.isFile {
 				return "a pipe has no preview: the import overwrites keys while it reads them", nil
 			}
-			if plan.Conflicts > 0 || plan.Created+plan.Updated+plan.Services+plan.Nodes == 0 {
+			if plan.Conflicts > 0 || plan.Keys-plan.Unchanged+plan.Services+plan.Nodes == 0 {
 				return "", nil
 			}
 			o.From = client.Point{Index: plan.From}
@@ -152,7 +152,7 @@ func describeImport(r client.ImportResult, isPlan bool) string {
 	if r.Skipped > 0 {
 		text += fmt.Sprintf(", %s skipped", plural(r.Skipped, "that exists is", "that exist are"))
 	}
-	if r.Keys > 0 {
+	if r.Created+r.Updated+r.Unchanged > 0 { // a node that is not upgraded yet counts only the keys
 		text += fmt.Sprintf(counts, plural(r.Created, "key", "keys"), r.Updated, r.Unchanged)
 	}
 	if isPlan && r.Updated > 0 {

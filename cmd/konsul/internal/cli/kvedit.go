@@ -228,7 +228,7 @@ func (e *editCommand) checkSyntax(ctx context.Context) error {
 // show prints a heading and a difference. It hides the lines if they may go to a pipeline's log.
 func (e *editCommand) show(heading string, before client.Entry, value []byte) {
 	out := e.cmd.ErrOrStderr()
-	if e.yes && !e.showStored && !isTerminal(out) {
+	if !e.showStored && !isTerminal(out) {
 		fmt.Fprintln(out, heading+"; the lines may be secrets, and --show-stored prints them")
 		return
 	}

@@ -152,8 +152,10 @@ func someKeys(first []string, total uint64) string {
 // connectionFlags returns the flags that a suggested command needs to reach the same cluster. Each
 // has a space before it.
 func connectionFlags(cmd *cobra.Command) (flags string) {
-	cmd.InheritedFlags().VisitAll(func(f *pflag.Flag) {
-		if f.Changed && f.Name != "json" {
+	known := pflag.NewFlagSet("", pflag.ContinueOnError)
+	new(connection).registerOn(known, 0)
+	cmd.Flags().VisitAll(func(f *pflag.Flag) {
+		if f.Changed && known.Lookup(f.Name) != nil {
 			flags += " --" + f.Name + " " + wire.ShellQuote(f.Value.String())
 		}
 	})
@@ -186,8 +188,8 @@ func (f *kvFlags) doneWithUndo(cmd *cobra.Command, doc map[string]any, text stri
 	case doc["undo"] != nil:
 		fmt.Fprintln(cmd.ErrOrStderr(), "undo:", doc["undo"])
 	case doc["indexes"] != nil:
-		fmt.Fprintln(cmd.ErrOrStderr(), "the cluster's upgrade is not complete, so these are separate changes, "+
-			"and `konsul kv undo` reverts each:", doc["indexes"])
+		fmt.Fprintln(cmd.ErrOrStderr(), "these are separate changes, as before the end of an upgrade; "+
+			"`konsul kv undo` reverts each:", doc["indexes"])
 	}
 	return err
 }
