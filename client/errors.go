@@ -35,8 +35,8 @@ var (
 	// ErrCASConflict: a condition on a modify index did not hold; Error.ModifyIndex is the current
 	// one.
 	ErrCASConflict = apicall.ErrCASConflict
-	// ErrWithheld: an undo, a rollback or an apply has written nothing, because keys have changed or
-	// are locked. The call also returns its result, which names them.
+	// ErrWithheld: an undo, a rollback or an apply has written nothing, because keys have changed
+	// or are locked. The call also returns its result, which names them.
 	ErrWithheld = apicall.ErrWithheld
 	// ErrNotInteger: an addition has found a value that is not a signed 64-bit decimal integer.
 	ErrNotInteger = apicall.ErrNotInteger

@@ -95,7 +95,8 @@ func (e *LogEntry) UnmarshalJSON(b []byte) error {
 // Log is a page of changes: the newest index first, and the keys of one index in byte order.
 type Log struct {
 	Changes []LogEntry `json:"changes"`
-	// Parts has the ascending indexes of the entries of LogOptions.Change, unless the page is empty.
+	// Parts has the ascending indexes of the entries of LogOptions.Change, unless the page is
+	// empty.
 	Parts []uint64 `json:"parts,omitempty"`
 	// Noise has the main authors and folders of what LogOptions.Condense hides, the busiest first.
 	Noise []wire.NoiseSource `json:"noise,omitempty"`

@@ -84,8 +84,8 @@ type RollbackResult struct {
 // It writes the other keys if some are skipped or conflicts, so check these in the result. If there
 // are no other keys, the result comes with ErrWithheld.
 //
-// After another error keys may be written, the result has only From and To, and the call may be repeated
-// with them. ErrCompacted means that the history lacks changes of the keys after To.
+// After another error keys may be written, the result has only From and To, and the call may be
+// repeated with them. ErrCompacted means that the history lacks changes of the keys after To.
 func (c Changes) Rollback(ctx context.Context, o RollbackOptions) (RollbackResult, error) {
 	if o.To.IsZero() {
 		return RollbackResult{}, apicall.BadRequest("the target of the rollback is missing")

@@ -33,9 +33,9 @@ type UndoOptions struct {
 // Undo gives the keys of one change the values and flags that they had before it, with new, durable
 // writes. It keeps all later writes, and needs write permission only for these keys.
 //
-// If a key has changed since or is locked, it writes nothing, and the result comes with ErrWithheld.
-// Check Skipped and Conflicts after a success too: with Partial, after an expiry, and for a key that
-// changes while a large undo is being written.
+// If a key has changed since or is locked, it writes nothing, and the result comes with
+// ErrWithheld. Check Skipped and Conflicts after a success too: with Partial, after an expiry, and
+// for a key that changes while a large undo is being written.
 //
 // ErrNotFound means that the index has not changed a named key, or none that the token may read.
 // ErrCompacted means that the history lacks the change, or a part of it. After another error keys

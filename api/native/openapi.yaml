@@ -279,9 +279,10 @@ paths:
         - $ref: "#/components/parameters/Prefix"
         - {name: key, in: query, schema: {type: string, minLength: 1}, description: Only this key.}
         - {name: author, in: query, schema: {type: string}, description: "Only changes by this name, whether it is verified or not."}
+        - {name: change, in: query, schema: {$ref: "#/components/schemas/Index"}, description: "Only the change that has this index, with all its parts."}
         - name: group
           in: query
-          description: List only the first five keys of each index, and count indexes for the limit.
+          description: List only five keys of each change, and count changes for the limit.
           schema: {type: boolean}
         - name: condense
           in: query
@@ -318,12 +319,12 @@ paths:
       tags: [keys]
       summary: Revert one change, and keep all later writes
       description: |
-        An undo writes all keys or none, if they fit into one transaction. After an error it is safe to repeat the request.
+        An undo writes nothing if a key has changed since or is locked. After an error it is safe to repeat the request.
         `merge_at` and `no_verify` need `merge`.
         With `partial` it also accepts a change with keys that the token may not read, or that the history has lost.
       x-permission: "keys: write for each name"
       parameters:
-        - {name: index, in: query, required: true, schema: {type: integer, format: int64, minimum: 2}, description: The index of the change.}
+        - {name: index, in: query, required: true, schema: {type: integer, format: int64, minimum: 2}, description: "The index of the change, or of any of its parts."}
         - {name: merge, in: query, schema: {type: boolean}, description: Revert only the lines of the change in a text that was edited again.}
         - name: merge_at
           in: query
@@ -338,9 +339,10 @@ paths:
         content: {application/json: {schema: {$ref: "#/components/schemas/BatchKeys"}}}
       responses:
         "200":
-          description: The keys are written, except for skipped keys, conflicts and withheld keys.
+          description: The keys are written, except for skipped keys and conflicts.
           headers: *writeHeaders
           content: {application/json: {schema: {$ref: "#/components/schemas/RollbackResult"}}}
+        "409": {$ref: "#/components/responses/RollbackWithheld"}
         "404": {$ref: "#/components/responses/NotFound"}
         "410": {$ref: "#/components/responses/Gone"}
         default: {$ref: "#/components/responses/Failure"}
@@ -352,7 +354,7 @@ paths:
       summary: Return the keys with a prefix to their state at an earlier index or time
       description: |
         The request has exactly one of `key`, `prefix` and `all`.
-        A rollback is not atomic. After an error it is safe to repeat the request with the same indexes.
+        A large rollback is written in parts. After an error it is safe to repeat the request with the same indexes.
       x-permission: "keys: write for each name"
       parameters:
         - $ref: "#/components/parameters/Prefix"
@@ -374,6 +376,7 @@ paths:
           description: The keys are written, except for skipped keys and conflicts.
           headers: *writeHeaders
           content: {application/json: {schema: {$ref: "#/components/schemas/RollbackResult"}}}
+        "409": {$ref: "#/components/responses/RollbackWithheld"}
         "410": {$ref: "#/components/responses/Gone"}
         default: {$ref: "#/components/responses/Failure"}
 
@@ -410,8 +413,8 @@ paths:
       tags: [keys]
       summary: Make the keys with a prefix equal to the items
       description: |
-        A dry run needs `keys: read` for the whole prefix, and any other request `keys: write`. If the differences fit into
-        one transaction, all or none of them are written.
+        A dry run needs `keys: read` for the whole prefix, and any other request `keys: write`. It writes nothing if a key
+        has changed since `from`, or is locked.
         After an error it is safe to repeat the request with the same index as `from`.
       x-permission: "keys: read for each name"
       parameters:
@@ -430,9 +433,10 @@ paths:
         content: {application/json: {schema: {$ref: "#/components/schemas/ApplyItems"}}}
       responses:
         "200":
-          description: The differences are written, except for skipped keys, conflicts and withheld keys.
+          description: The differences are written, except for skipped keys and conflicts.
           headers: *writeHeaders
           content: {application/json: {schema: {$ref: "#/components/schemas/ApplyResult"}}}
+        "409": {$ref: "#/components/responses/ApplyWithheld"}
         "410": {$ref: "#/components/responses/Gone"}
         default: {$ref: "#/components/responses/Failure"}
 
@@ -460,6 +464,7 @@ paths:
           description: The differences are written, except for skipped keys and conflicts.
           headers: *writeHeaders
           content: {application/json: {schema: {$ref: "#/components/schemas/ApplyResult"}}}
+        "409": {$ref: "#/components/responses/ApplyWithheld"}
         "410": {$ref: "#/components/responses/Gone"}
         default: {$ref: "#/components/responses/Failure"}
 
@@ -2004,6 +2009,14 @@ components:
       description: The current state does not allow the request.
       headers: *errorHeaders
       content: {application/json: {schema: {$ref: "#/components/schemas/Error"}}}
+    RollbackWithheld:
+      description: Keys differ, but none is written. The code is `withheld`, and the other fields name the keys.
+      headers: *errorHeaders
+      content: {application/json: {schema: {$ref: "#/components/schemas/RollbackResult"}}}
+    ApplyWithheld:
+      description: Keys differ, but none is written. The code is `withheld`, and the other fields name the keys.
+      headers: *errorHeaders
+      content: {application/json: {schema: {$ref: "#/components/schemas/ApplyResult"}}}
     Gone:
       description: The index is no longer in the history, a restore has replaced the data, or the service has expired.
       headers: *errorHeaders
@@ -2071,6 +2084,7 @@ components:
         line: {type: integer, format: int64, description: The line of the failed record of an import.}
         offset: {type: integer, format: int64, description: The byte offset of that record.}
         kv: {type: integer, format: int64, description: The keys that were written before the error.}
+        index: {type: integer, format: int64, description: The change that the request has left unfinished.}
         services: {type: integer, format: int64, description: The services that were imported before the error.}
         nodes: {type: integer, format: int64, description: The nodes that were imported before the error.}
         skipped: {type: integer, format: int64, description: The records that were skipped before the error.}
@@ -2089,7 +2103,7 @@ components:
         | 405 | method_not_allowed |
         | 409 | cas_conflict, exists, not_integer, overflow, lock_held, not_holder, lock_delay, limit_reached, registry_full |
         | 409 | wrong_cluster, member_exists, not_admitted, address_in_use, removed, last_voter, would_lose_quorum, not_voter, host_conflict |
-        | 409 | acl_bootstrapped, policy_in_use, wrong_state, already_running |
+        | 409 | acl_bootstrapped, policy_in_use, wrong_state, already_running, withheld |
         | 410 | service_expired, compacted, reset |
         | 413 | too_large |
         | 415 | unsupported_media_type |
@@ -2144,6 +2158,7 @@ components:
       required: [changes, oldest_index]
       properties:
         changes: {type: array, items: {$ref: "#/components/schemas/LogEntry"}}
+        parts: {type: array, items: {$ref: "#/components/schemas/Index"}, description: "With `change`, the indexes of its parts."}
         oldest_index: {$ref: "#/components/schemas/Index"}
         oldest_time: {$ref: "#/components/schemas/ChangeTime"}
         noise:
@@ -2190,7 +2205,9 @@ components:
         author: {$ref: "#/components/schemas/Author"}
         message: {$ref: "#/components/schemas/ChangeMessage"}
         undoes: {$ref: "#/components/schemas/Undoes"}
-        omitted: {type: integer, description: The number of further keys of this index that a grouped list leaves out.}
+        change: {type: integer, format: int64, description: "The large change of which `index` is a part, named by its first index."}
+        unfinished: {type: boolean, description: "That change was interrupted, or is still being written."}
+        omitted: {type: integer, description: The number of further keys of this change that a grouped list leaves out.}
         uncounted: {type: boolean, description: "A long search has ended among the parts of this change, so omitted may be too low."}
         kind: {$ref: "#/components/schemas/ChangeKind"}
         key: {type: string}
@@ -2272,6 +2289,8 @@ components:
       description: Numbers of keys. The lists have the first ten skipped keys and conflicts.
       required: [from, to, restored, reverted, deleted, unchanged, skipped, conflicts, skipped_keys, conflict_keys, keys]
       properties:
+        error: {type: string, description: With status 409.}
+        code: {$ref: "#/components/schemas/ErrorCode"}
         from: {$ref: "#/components/schemas/Index"}
         to: {$ref: "#/components/schemas/Index"}
         first_index: {$ref: "#/components/schemas/Index"}
@@ -2287,7 +2306,7 @@ components:
         skipped_keys: {type: array, items: {$ref: "#/components/schemas/KeyName"}}
         conflict_keys: {type: array, items: {$ref: "#/components/schemas/KeyChange"}}
         keys: {$ref: "#/components/schemas/WrittenKeys"}
-        common_prefix: {$ref: "#/components/schemas/KeyName"}
+        unfinished: {type: boolean, description: "The undone change was interrupted, or is still being written."}
         incomplete: {type: boolean, description: "A partial undo has omitted keys that the token may not read, or that the history has lost."}
         repeated: {type: boolean, description: "An undo had nothing left to write, and describes the earlier attempt of the same author."}
         merge_at: {$ref: "#/components/schemas/Index"}
@@ -2361,6 +2380,8 @@ components:
       description: Numbers of keys. The lists of names have the first ten. Only a dry run lists `differences`.
       required: [differences, from, transactions, created, updated, deleted, unchanged, extra, skipped, conflicts, extra_keys, skipped_keys, conflict_keys, keys]
       properties:
+        error: {type: string, description: With status 409.}
+        code: {$ref: "#/components/schemas/ErrorCode"}
         differences: {type: array, items: {$ref: "#/components/schemas/Difference"}}
         from: {$ref: "#/components/schemas/Index"}
         first_index: {$ref: "#/components/schemas/Index"}

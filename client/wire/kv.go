@@ -115,7 +115,8 @@ type KeyChange struct {
 	NotMerged string `json:"not_merged,omitzero"`
 }
 
-// Written says where the log has the writes of a request. client.RollbackResult describes the fields.
+// Written says where the log has the writes of a request. client.RollbackResult describes the
+// fields.
 type Written struct {
 	FirstIndex uint64   `json:"first_index,omitzero"`
 	LastIndex  uint64   `json:"last_index,omitzero"`

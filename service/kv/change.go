@@ -16,8 +16,8 @@ import (
 // a key would seem deleted if a policy hid it between two reads.
 type storedChange struct {
 	history.Parts
-	// requested is the state at the index by which the caller has named the change, or at the newest
-	// part if the history no longer has that state.
+	// requested is the state at the index by which the caller has named the change, or at the
+	// newest part if the history no longer has that state.
 	requested request.View
 	// parts has one element for each of Indexes.
 	parts []part

@@ -27,8 +27,8 @@ import (
 // The committer proposes the remaining writes again. With allOrNothing, a conflict makes it
 // withhold them instead: it reports them, and writes nothing.
 //
-// Several chunks are the parts of one change. No condition spans them, so with allOrNothing the keys
-// of all chunks are read before the first is written; see rewriteJob.plan.
+// Several chunks are the parts of one change. No condition spans them, so with allOrNothing the
+// keys of all chunks are read before the first is written; see rewriteJob.plan.
 
 // errCheckFirst ends a pass that may not write its first chunk before it has seen the others.
 var errCheckFirst = errors.New("the change has several parts")
@@ -103,9 +103,9 @@ func (c *committer) write(chunk []plannedWrite, more bool) error {
 	return nil
 }
 
-// firstRepeat returns the place of the first write whose key an earlier one has; 0 if there is none.
-// Its condition can never hold in the same transaction. An import may have a key twice, and so may
-// two parts of a change that is undone.
+// firstRepeat returns the place of the first write whose key an earlier one has; 0 if there is
+// none. Its condition can never hold in the same transaction. An import may have a key twice, and
+// so may two parts of a change that is undone.
 func firstRepeat(chunk []plannedWrite) int {
 	seen := make(map[string]bool, len(chunk))
 	for i, w := range chunk {

@@ -85,14 +85,20 @@ func (k *KV) Undo(ctx context.Context, c *request.Caller, o UndoOptions) (result
 		defer change.close()
 		var now request.View
 		if o.Merge != nil {
-			now, _, err = request.ReadUnfiltered(ctx, k.backend, c, request.ReadOptions{At: wire.Point{Index: o.Merge.At}}, nil)
+			atMerge := request.ReadOptions{At: wire.Point{Index: o.Merge.At}}
+			now, _, err = request.ReadUnfiltered(ctx, k.backend, c, atMerge, nil)
 			if err != nil {
 				return err
 			}
 			defer now.Close()
 		}
 		var u undoer
-		commit := commitOptions{from: change.requested, target: change.Name - 1, undoes: change.Name, allOrNothing: !o.Partial}
+		commit := commitOptions{
+			from:         change.requested,
+			target:       change.Name - 1,
+			undoes:       change.Name,
+			allOrNothing: !o.Partial,
+		}
 		err = j.plan(commit, func(p *planner) error {
 			u = undoer{UndoOptions: o, plan: p, change: change, revert: p.revert}
 			if o.Merge != nil {
@@ -246,11 +252,13 @@ func (u *undoer) checkOneWrite() error {
 	return nil
 }
 
-// NeedsPartialUndo reports whether the change that read selects has more keys than Log shows the caller,
-// because they are hidden or have left the history. Hidden keys count only if the caller may write
-// the shown ones, so the result does not reveal them to a reader. It reads this node's state.
+// NeedsPartialUndo reports whether the change that read selects has more keys than Log shows the
+// caller, because they are hidden or have left the history. Hidden keys count only if the caller
+// may write the shown ones, so the result does not reveal them to a reader. It reads this node's
+// state.
 func (k *KV) NeedsPartialUndo(ctx context.Context, c *request.Caller, read request.ReadOptions) (bool, error) {
-	change, err := k.openChange(ctx, c, read, func() (request.View, error) { return k.node.ViewAt(k.backend.Published()) })
+	newest := func() (request.View, error) { return k.node.ViewAt(k.backend.Published()) }
+	change, err := k.openChange(ctx, c, read, newest)
 	if err != nil {
 		return false, err
 	}

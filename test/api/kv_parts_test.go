@@ -70,7 +70,8 @@ func changesPage(t *testing.T, s *apitest.Server, query string, header ...string
 	return page
 }
 
-// largeRows returns the name and the number of keys of each large row on all pages of a grouped log.
+// largeRows returns the name and the number of keys of each large row on all pages of a grouped
+// log.
 func largeRows(t *testing.T, s *apitest.Server, query string, header ...string) (rows []string) {
 	t.Helper()
 	for after := ""; ; {
@@ -257,15 +258,12 @@ func TestAnUndoDoesNotPassTheRestOfAChangeOffAsAllOfIt(t *testing.T) {
 		"some of its keys": {Prefix: []byte("p/1")},
 	} {
 		n := startPartsNode(t, apitest.NewLocal(t))
-		var name, last uint64
-		for i, key := range []string{"p/1", "p/2", "p/3"} {
-			txn := &command.Txn{Change: name, More: i < 2, Then: []*command.Op{{Kind: command.Op_SET, Key: []byte(key)}}}
-			if i == 1 {
+		n.putParts([]string{"p/1", "p/2", "p/3"}, func(part int) {
+			if part == 0 {
 				n.Apply0(drop, command.Type_TYPE_HISTORY_DROP)
 			}
-			last = n.Apply0(txn, command.Type_TYPE_TXN).Index
-			name = cmp.Or(name, last)
-		}
+		})
+		last := n.Published()
 		require.NoError(t, n.DB.History().Purge(t.Context()))
 		n.Post(undoIndex(last), "").Want(410, "compacted")
 		require.True(t, rolledBack(t, n.Post(undoIndex(last)+"&partial", "").Want(200).Body).Incomplete, lost)

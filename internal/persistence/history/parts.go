@@ -46,7 +46,8 @@ type Parts struct {
 	Indexes []uint64
 	// Large is set unless the change is an ordinary entry, which is its only part.
 	Large bool
-	// Unfinished is set if the last part is not written: the command still runs, or was interrupted.
+	// Unfinished is set if the last part is not written: the command still runs, or was
+	// interrupted.
 	Unfinished bool
 	// Lost is a CompactedError if the history may lack whole parts.
 	Lost error
@@ -69,7 +70,8 @@ func (r Reader) Parts(ctx context.Context, index uint64) (Parts, error) {
 		if err != nil {
 			return Parts{}, err
 		}
-		// An entry without an annotation of its own, such as a heartbeat, seems to have the last one.
+		// An entry without an annotation of its own, such as a heartbeat, seems to have the last
+		// one.
 		p.Large = p.Large || mark.Index == index || index == p.Name
 		if mark.After[0]&markHasKeys != 0 {
 			p.Indexes = append(p.Indexes, mark.Index)

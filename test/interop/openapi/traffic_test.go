@@ -187,7 +187,7 @@ func callKeys(c *checkedClient) {
 	merge := fmt.Sprint("POST /undo?merge=true&index=",
 		c.do(200, "PUT /kv/app/merged.json", `{"value":"A\nb\nc"}`).Index())
 	edited := c.do(200, "PUT /kv/app/merged.json", `{"value":"A\nb\nC"}`).Index()
-	c.do(200, merge, "")
+	c.do(409, merge, "")
 	c.do(200, fmt.Sprint(merge, "&dry_run=true&no_verify=true&merge_at=", edited), "")
 	c.do(200, fmt.Sprint("POST /rollback?all=true&message=why&to=", first), "")
 }
