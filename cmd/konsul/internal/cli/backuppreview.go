@@ -2,11 +2,15 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"net/http"
+	"strings"
 	"time"
 
 	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/internal/logformat"
 	"github.com/neogan74/konsul/internal/snapshot"
 )
 
@@ -43,15 +47,41 @@ func (r *clusterRestore) dryRun(o client.RestoreOptions) error {
 // confirm shows the preview and asks whether to continue.
 func (r *clusterRestore) confirm(o client.RestoreOptions) error {
 	p, err := r.preview(o)
+	out := r.cmd.ErrOrStderr()
+	switch {
+	case lacksDryRun(err):
+		_, err = fmt.Fprintln(out, "The restore replaces all data of the cluster by that of the backup,\n"+
+			"which a node of this earlier version cannot describe.")
+	case err == nil:
+		err = p.print(out, time.Now())
+	}
 	if err != nil {
 		return err
 	}
-	out := r.cmd.ErrOrStderr()
-	if err := p.print(out, time.Now()); err != nil {
-		return err
-	}
-	fmt.Fprint(out, restoreEffects, gentlerWays)
+	fmt.Fprint(out, r.effects(), gentlerWays)
 	return Confirm(r.cmd, out)
+}
+
+// lacksDryRun reports whether a node has refused dry_run as an unknown field or parameter.
+func lacksDryRun(err error) bool {
+	e, ok := errors.AsType[*client.Error](err)
+	return ok && e.Status == http.StatusBadRequest &&
+		strings.Contains(e.Message, "unknown") && strings.Contains(e.Message, "dry_run")
+}
+
+// formatTime bounds the request for the log format, which a restore does not depend on.
+const formatTime = 5 * time.Second
+
+// effects promises a way back only if the log format shows that every member keeps the replaced
+// data.
+func (r *clusterRestore) effects() string {
+	ctx, cancel := context.WithTimeout(r.cmd.Context(), min(r.f.timeout, formatTime))
+	defer cancel()
+	s, err := r.c.Cluster().Status(ctx)
+	if err != nil || s.Format < logformat.V7 {
+		return restoreEffects + noWayBack
+	}
+	return restoreEffects + wayBack
 }
 
 func (r *clusterRestore) preview(o client.RestoreOptions) (restorePreview, error) {

@@ -25,6 +25,10 @@ func TestARestoreShowsEachPhaseOnce(t *testing.T) {
 	shown := make(chan struct{})
 	finish := sync.OnceFunc(func() { close(shown) })
 	at := handler(t, func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/cluster/status" {
+			io.WriteString(w, `{"format":7}`)
+			return
+		}
 		if r.Method == http.MethodPost {
 			_, _ = io.Copy(io.Discard, r.Body)
 			select {
@@ -47,6 +51,32 @@ func TestARestoreShowsEachPhaseOnce(t *testing.T) {
 		`^Writes pause .*\nThe history ends.*\n(checking on the node: \d+ s\n)+(copying to all nodes: 1.0 MiB.*\n)+`+
 			`(verifying .*25 %.*\n)+(building .*50 %.*\n)+(saving snapshots .*\n)+`+
 			`undo: konsul backup restore --on-node before-restore-10 --http-addr .*\n$`, o.stderr)
+}
+
+func TestARestorePromisesAWayBackOnlyIfEveryMemberKeepsIt(t *testing.T) {
+	t.Parallel()
+	for status, kept := range map[string]bool{
+		`{"format":7}`: true, `{"format":6,"newest_format":7}`: false, "": false,
+	} {
+		at := handler(t, func(w http.ResponseWriter, r *http.Request) {
+			switch {
+			case r.URL.Path != "/cluster/status":
+				io.WriteString(w, `{"index":10}`)
+			case status == "":
+				http.Error(w, `{"error":"no","code":"forbidden"}`, http.StatusForbidden)
+			default:
+				io.WriteString(w, status)
+			}
+		})
+		o := run(t, "", "backup", "restore", at, "--yes", "--on-node", "x")
+		require.Zero(t, o.code, o.stderr)
+		want, wrong := "you can return", "Run `konsul backup save FILE` first"
+		if !kept {
+			want, wrong = wrong, want
+		}
+		require.Contains(t, o.stderr, want)
+		require.NotContains(t, o.stderr, wrong)
+	}
 }
 
 func TestARestoreWithoutAResponseNamesTheWrongPort(t *testing.T) {

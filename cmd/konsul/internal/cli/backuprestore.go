@@ -19,11 +19,13 @@ import (
 	"github.com/neogan74/konsul/internal/snapshot"
 )
 
-// restoreEffects precedes every restore into a running cluster, and gentlerWays its question. The
-// duration is from "Large values" in bench/README.md.
+// restoreEffects and wayBack or noWayBack precede every restore into a running cluster, and
+// gentlerWays its question. The duration is from "Large values" in bench/README.md.
 const (
-	restoreEffects = "Writes pause while the nodes switch to the backup: about 5 to 8 s for 250 MB.\n" +
-		"The history ends. For 7 days you can return to the replaced data as a whole.\n"
+	restoreEffects = "Writes pause while the nodes switch to the backup: about 5 to 8 s for 250 MB.\nThe history ends. "
+	wayBack        = "For 7 days you can return to the replaced data as a whole.\n"
+	noWayBack      = "You may not be able to undo this restore, because the cluster is\n" +
+		"not known to keep the replaced data. Run `konsul backup save FILE` first.\n"
 	gentlerWays = "To bring back only some keys, without these effects, use `konsul kv rollback`\n" +
 		"or `konsul kv apply --prefix PREFIX --backup FILE`.\n"
 )
@@ -40,9 +42,10 @@ func backupRestore(f *kvFlags, keys *keyFile, offline LocalNode) *cobra.Command 
 			"s3://BUCKET/PREFIX, from which the command restores the newest state. You can\n" +
 			"also name files: a full backup, and then its increments in order. See\n" +
 			"docs/guides/restore.md.\n\n" +
-			restoreEffects + gentlerWays + "\n" +
+			restoreEffects + wayBack + gentlerWays + "\n" +
 			"A restore prints the command that takes it back, which works through any node.\n" +
-			"The nodes keep the data of the last five restores, unless you drop the history.\n\n" +
+			"The nodes keep the data of the last five restores, unless you drop the history.\n" +
+			"Before log format 7 they may keep nothing, so save a backup first.\n\n" +
 			"The command verifies all files, shows the backup's age, origin and number of\n" +
 			"keys beside the cluster, and asks for confirmation. So scripts need --yes.\n" +
 			"--dry-run stops before the question. Temporary copies are in TMPDIR. The\n" +
@@ -134,7 +137,7 @@ type clusterRestore struct {
 func (r *clusterRestore) run(keys *keyFile, o client.RestoreOptions, yes bool) error {
 	defer func() { closeAll(r.files) }()
 	if yes && !o.DryRun {
-		fmt.Fprint(r.cmd.ErrOrStderr(), restoreEffects)
+		fmt.Fprint(r.cmd.ErrOrStderr(), r.effects())
 	}
 	if err := r.open(keys); err != nil {
 		return err

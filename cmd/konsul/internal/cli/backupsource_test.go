@@ -35,6 +35,10 @@ func TestARestoreFindsTheChainInADirectory(t *testing.T) {
 	}
 	received := make(chan string, 1)
 	at := handler(t, func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/cluster/status" {
+			fmt.Fprint(w, `{"format":7}`)
+			return
+		}
 		h, footer, err := snapshot.Verify(r.Body)
 		received <- fmt.Sprintf("index %d, %d records, error %v", h.Index, footer.Records, err)
 		fmt.Fprint(w, "{}")
