@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/raftstore/datadir"
 	"github.com/neogan74/konsul/raftstore/internal/replaced"
 )
 
@@ -26,7 +27,12 @@ func (s *Store) openKeeper() (err error) {
 		Keys:    s.files.Keys,
 		// It may use the minimum, because it then frees a whole engine.
 		CheckSpace: func() error { return s.disk.FitsAboveReserve("saving the replaced state", saveStep) },
-		Switching:  (&switchWatch{node: s.node}).switching,
+		Free: func() int64 {
+			free, _ := datadir.HasSpace(s.cfg.dir(), 0, 0)
+			return free
+		},
+		LastRestore: s.fsm.RestoreIndex(),
+		Switching:   (&switchWatch{node: s.node}).switching,
 		Others: func() []raft.Server {
 			return slices.DeleteFunc(slices.Clone(s.servers()), func(m raft.Server) bool {
 				return string(m.ID) == s.NodeID()
@@ -40,8 +46,17 @@ func (s *Store) openKeeper() (err error) {
 	return err
 }
 
-// finishTime is how long a replaced state waits for a fast-forward, beyond the time of a scan.
+// finishTime is how long a replaced state waits for a fast-forward that may lack space.
 const finishTime = 10 * time.Second
+
+// savePatience returns how long a replaced state waits for a fast-forward, which a save would slow
+// down. On a tight disk the fast-forward may be waiting for the space of the old engine.
+func (n *node) savePatience() time.Duration {
+	if n.disk.FitsAboveMinimum("the fast-forward", 2*n.db.Store().DataBytes()) != nil {
+		return finishTime
+	}
+	return finishTime + n.db.ScanTime()
+}
 
 // switchWatch is for one goroutine.
 type switchWatch struct {
@@ -49,8 +64,7 @@ type switchWatch struct {
 	finishing time.Time // when the fast-forward began; zero = there is none
 }
 
-// switching reports whether writes pause for a restore. A fast-forward that takes long does not
-// count, because it may be waiting for the space of the old engine.
+// switching reports whether writes pause for a restore. A fast-forward counts for savePatience.
 func (w *switchWatch) switching() bool {
 	p, err := w.RestoreProgress()
 	if p.Phase != wire.RestoreFinishing {
@@ -60,7 +74,7 @@ func (w *switchWatch) switching() bool {
 	if w.finishing.IsZero() {
 		w.finishing = time.Now()
 	}
-	return time.Since(w.finishing) < finishTime+w.db.ScanTime()
+	return time.Since(w.finishing) < w.savePatience()
 }
 
 // ReplacedStates returns the states that this node keeps, the oldest first. It needs no leader.

@@ -361,6 +361,61 @@ func TestADamagedFileGivesWayToAnotherMembersCopy(t *testing.T) {
 	})
 }
 
+func TestAnUnreadableReplacedStateStaysUntilADrop(t *testing.T) {
+	for _, name := range []string{"file", "directory", "mark"} {
+		bubble.Run(t, name, func(t *testing.T) {
+			c := raftstoretest.New(t, 1, noWatermarkDelay)
+			n := c.Leader()
+			index := pausedRestore(t, n, func() {})
+			data := filepath.Join(n.Config.DataDir, "engine", "1")
+			broken := filepath.Join(data, "held.json")
+			if name != "mark" {
+				oneEngine(t, n)
+				data = replacedFiles(n)[0]
+				broken = data
+			}
+			n.Stop()
+			// Permissions do not stop root, so the entry gets the wrong type.
+			aside := filepath.Join(t.TempDir(), "aside")
+			if name == "directory" {
+				require.NoError(t, os.Rename(replacedDir(n), aside))
+				require.NoError(t, os.WriteFile(replacedDir(n), nil, 0o600))
+			} else {
+				require.NoError(t, os.Remove(broken))
+				require.NoError(t, os.Mkdir(broken, 0o700))
+			}
+			n.Start()
+			c.Leader().MustPut("later", "x")
+			if name == "directory" {
+				require.NoError(t, os.Remove(replacedDir(n)))
+				require.NoError(t, os.Rename(aside, replacedDir(n)))
+			}
+			time.Sleep(time.Minute)
+			_, err := n.Store.OpenReplaced(t.Context(), index)
+			require.ErrorIs(t, err, backup.ErrNotFound)
+			_, err = os.Stat(data)
+			require.NoError(t, err)
+
+			_, err = n.Store.DropHistory(t.Context(), dropOf(""))
+			require.NoError(t, err)
+			_, err = os.Stat(data)
+			require.ErrorIs(t, err, fs.ErrNotExist)
+		})
+	}
+}
+
+func TestALargeReplacedStateWaitsBrieflyOnATightDisk(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		n := raftstoretest.New(t, 1).Leader()
+		for i := range 16 {
+			n.MustPut(fmt.Sprint(i), randomText(256<<10))
+		}
+		restore(t, n, raftstoretest.Save(t, n, 0))
+		require.Greater(t, n.Store.SavePatience(false), 10*time.Second)
+		require.Equal(t, 10*time.Second, n.Store.SavePatience(true))
+	})
+}
+
 func TestTheSpaceForARestoreIncludesTheReplacedState(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		n := raftstoretest.New(t, 1).Leader()

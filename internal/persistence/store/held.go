@@ -39,6 +39,8 @@ type Held struct {
 type heldList struct {
 	mu  sync.Mutex
 	all []*Held
+
+	unreadable []*Held // constant after the start
 }
 
 // Hold makes the live Dir outlast the Replace that must follow. h describes its published state,
@@ -76,6 +78,10 @@ func (s *Store) Held() []*Held {
 	return slices.Clone(s.held.all)
 }
 
+// UnreadableHeld returns the held states whose mark could not be read at the start. They have no
+// Restore and no Header, and can only be removed.
+func (s *Store) UnreadableHeld() []*Held { return s.held.unreadable }
+
 // loadHeld reports whether the engine directory name, which is not live, is held.
 func (s *Store) loadHeld(name string) (bool, error) {
 	held := &Held{store: s, name: name}
@@ -83,6 +89,11 @@ func (s *Store) loadHeld(name string) (bool, error) {
 	if errors.Is(err, statefile.ErrDamaged) {
 		s.log.Error("the data that a restore has replaced is lost on this node", "error", err)
 		return false, nil
+	}
+	if errors.As(err, new(*fs.PathError)) { // a later start may be able to read it
+		s.log.Error("cannot read the data that a restore has replaced; skipping it", "error", err)
+		s.held.unreadable = append(s.held.unreadable, held)
+		return true, nil
 	}
 	if err != nil || !found {
 		return false, err
@@ -175,6 +186,9 @@ func (h *Held) open() (*Dir, error) {
 	return d, nil
 }
 
+// Path returns the directory of the state.
+func (h *Held) Path() string { return filepath.Join(h.store.root, h.name) }
+
 // Remove ends the hold. The files go with the last reader of the Dir.
 func (h *Held) Remove() error {
 	s := h.store
@@ -186,7 +200,7 @@ func (h *Held) Remove() error {
 	s.held.all = slices.DeleteFunc(s.held.all, func(other *Held) bool { return other == h })
 	s.held.mu.Unlock()
 	if h.dir == nil {
-		return os.RemoveAll(filepath.Join(s.root, h.name))
+		return os.RemoveAll(h.Path())
 	}
 	h.dir.held.Store(false)
 	h.dir.Release()

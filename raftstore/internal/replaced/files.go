@@ -49,20 +49,36 @@ func openDiskFiles(path string, keys *encryption.FileKeys, log hclog.Logger) (*d
 
 func fileName(restore uint64) string { return fmt.Sprint(restore, extension) }
 
-// load describes the files. It removes one whose beginning or end is damaged, so that the node uses
-// the copy of another member.
-func (d *diskFiles) load() (map[uint64]State, error) {
+// restores returns the restores that have a file.
+func (d *diskFiles) restores() (all []uint64, err error) {
 	entries, err := os.ReadDir(d.path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	states := map[uint64]State{}
 	for _, e := range entries {
 		restore, err := strconv.ParseUint(strings.TrimSuffix(e.Name(), extension), 10, 64)
-		if err != nil || e.Name() != fileName(restore) {
-			continue
+		if err == nil && e.Name() == fileName(restore) {
+			all = append(all, restore)
 		}
-		err = d.read(restore, func(file *io.SectionReader) error {
+	}
+	return all, nil
+}
+
+// load describes the files, none of which is of a restore after last. It removes one whose
+// beginning or end is damaged, and skips one that it cannot read, so that the node uses the copy of
+// another member.
+func (d *diskFiles) load(last uint64) (states map[uint64]State, skipped []unreadable) {
+	skip := func(u unreadable, err error) {
+		d.log.Error("cannot read the data that a restore has replaced; skipping it", "error", err)
+		skipped = append(skipped, u)
+	}
+	restores, err := d.restores()
+	if err != nil {
+		skip(unreadableAt(d.path, last, func() error { return d.removeUpTo(last) }), err)
+	}
+	states = map[uint64]State{}
+	for _, restore := range restores {
+		err := d.read(restore, func(file *io.SectionReader) error {
 			r, err := snapshot.NewReader(file)
 			if err == nil {
 				states[restore] = State{Restore: restore, Header: r.Header(), Size: file.Size()}
@@ -74,10 +90,21 @@ func (d *diskFiles) load() (map[uint64]State, error) {
 			err = d.remove(restore)
 		}
 		if err != nil {
-			return nil, fmt.Errorf("%s: %w", d.dir.Shown(e.Name()), err)
+			path := filepath.Join(d.path, fileName(restore))
+			skip(unreadableAt(path, restore, func() error { return d.remove(restore) }), err)
 		}
 	}
-	return states, nil
+	return states, skipped
+}
+
+func (d *diskFiles) removeUpTo(last uint64) error {
+	restores, err := d.restores()
+	for _, restore := range restores {
+		if restore <= last {
+			err = errors.Join(err, d.remove(restore))
+		}
+	}
+	return err
 }
 
 // isDamage reports whether an error of load is about the content. No file has a later format than

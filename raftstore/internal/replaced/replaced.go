@@ -11,6 +11,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -35,7 +36,7 @@ const (
 	Retention = 7 * 24 * time.Hour
 )
 
-// retryPause is the pause after a failure. Each attempt to save may fill the disk again.
+// retryPause is the pause after a failure.
 const retryPause = 30 * time.Second
 
 // State is a state that a restore has replaced.
@@ -59,6 +60,10 @@ type Options struct {
 	Keys *encryption.FileKeys
 	// CheckSpace returns an error if the disk has no space for the next part of a file.
 	CheckSpace func() error
+	// Free returns the free space of the disk.
+	Free func() int64
+	// LastRestore is the index of the last restore before the start.
+	LastRestore uint64
 	// Switching reports whether writes pause for a restore. Only Step calls it.
 	Switching func() bool
 	// Others returns the other members.
@@ -78,25 +83,35 @@ type Keeper struct {
 
 	working  *semaphore.Weighted // held while a state is saved or removed
 	failedAt mono.Instant
+	// These are guarded by working.
+	unreadable []unreadable
+	shortages  map[uint64]shortage // by Restore
 
 	mu      sync.Mutex
 	saved   map[uint64]State // by Restore
 	failure error            // of the last Step
 }
 
+// shortage describes a save that did not fit.
+type shortage struct {
+	free int64 // when it began
+	err  error
+}
+
 // Open returns the Keeper of an open engine, and registers its methods for the other members.
 func Open(o Options) (*Keeper, error) {
-	k := &Keeper{o: o, working: semaphore.NewWeighted(1), saved: map[uint64]State{}}
+	k := &Keeper{o: o, working: semaphore.NewWeighted(1), saved: map[uint64]State{}, shortages: map[uint64]shortage{}}
 	k.files = &memoryFiles{all: map[uint64][]byte{}}
 	if o.DataDir != "" {
 		disk, err := openDiskFiles(datadir.ReplacedDir(o.DataDir), o.Keys, o.Logger)
-		if err == nil {
-			k.saved, err = disk.load()
-		}
 		if err != nil {
 			return nil, fmt.Errorf("reading the states that restores have replaced: %w", err)
 		}
 		k.files = disk
+		k.saved, k.unreadable = disk.load(o.LastRestore)
+	}
+	for _, h := range o.DB.Store().UnreadableHeld() {
+		k.unreadable = append(k.unreadable, unreadableAt(h.Path(), o.LastRestore, h.Remove))
 	}
 	k.register()
 	return k, nil
@@ -178,7 +193,7 @@ func (k *Keeper) Step(ctx context.Context) {
 		return
 	}
 	for _, h := range held {
-		err = errors.Join(err, k.save(ctx, h))
+		err = errors.Join(err, k.ifItMayFit(h.Restore, func() error { return k.save(ctx, h) }))
 	}
 	k.mu.Lock()
 	k.failure = err
@@ -187,6 +202,21 @@ func (k *Keeper) Step(ctx context.Context) {
 		k.failedAt.Set(time.Now())
 		k.o.Logger.Warn("cannot save or remove the data that a restore has replaced; retrying", "error", err)
 	}
+}
+
+// ifItMayFit calls save, unless an attempt with as much free space did not fit: each one fills the
+// disk so far that the node refuses writes. It then returns the error of that attempt.
+func (k *Keeper) ifItMayFit(restore uint64, save func() error) error {
+	free := k.o.Free()
+	last, failed := k.shortages[restore]
+	if failed && free <= last.free {
+		return last.err
+	}
+	err := save()
+	if errors.Is(err, datadir.ErrDiskFull) || errors.Is(err, syscall.ENOSPC) {
+		k.shortages[restore] = shortage{free: free, err: err}
+	}
+	return err
 }
 
 // Prune removes the files of the states that List omits.
@@ -214,7 +244,8 @@ func (k *Keeper) prune() error {
 			err = errors.Join(err, k.remove(restore))
 		}
 	}
-	return err
+	maps.DeleteFunc(k.shortages, func(restore uint64, _ shortage) bool { return indexOf(list, restore) < 0 })
+	return errors.Join(err, k.pruneUnreadable())
 }
 
 func (k *Keeper) remove(restore uint64) error {
