@@ -100,7 +100,7 @@ func (e *editTest) begin(args ...string) *editDialog {
 	keyboard, tty := terminal(e.T)
 	d := &editDialog{T: e.T, keyboard: keyboard, screen: &testkit.Log{}, ended: make(chan int, 1)}
 	p := program{stdin: tty, stdout: d.screen, stderr: d.screen}
-	go func() { d.ended <- run(e.Context(), append([]string{"kv", "edit"}, args...), p, func() {}) }()
+	go func() { d.ended <- run(e.Context(), append([]string{"kv", "edit", "--show-stored"}, args...), p, func() {}) }()
 	return d
 }
 

@@ -243,6 +243,7 @@ var codes = map[string]int{
 	"has_state":         409,
 	"removed":           409,
 	"already_running":   409,
+	"withheld":          409,
 	"transfer_failed":   503,
 	"not_formed":        503,
 	"reset":             410,

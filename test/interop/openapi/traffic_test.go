@@ -242,7 +242,7 @@ func callSessions(c *checkedClient) {
 	c.do(200, "GET /kv/lock", "")
 	c.do(200, "PUT /kv/count?acquire="+id, "1", asBytes...)
 	c.do(200, "POST /add?key=count&delta=1", "")
-	c.do(200, "POST /rollback?prefix=lock&to="+fmt.Sprint(locked-1), "") // skips the held key
+	c.do(409, "POST /rollback?prefix=lock&to="+fmt.Sprint(locked-1), "") // skips the held key
 	c.do(200, "GET /sessions", "")
 	c.do(200, "GET /sessions/"+id, "")
 	c.do(200, "PUT /sessions/"+id+"/renew", "")
