@@ -1,6 +1,7 @@
 package client
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -46,6 +47,9 @@ func (o *ApplyOptions) pages() []applyPage {
 		}
 		last, weight, size = key, weight+w, size+s
 	}
+	if len(ends) > 0 && o.fitsOneRequest() {
+		ends = nil
+	}
 	items, flags, ttls := splitAt(o.Items, ends), splitAt(o.Flags, ends), splitAt(o.TTLs, ends)
 	bounds := slices.Concat([]string{""}, ends, []string{""})
 	pages := make([]applyPage, len(items))
@@ -54,6 +58,35 @@ func (o *ApplyOptions) pages() []applyPage {
 		pages[i].Items, pages[i].Flags, pages[i].TTLs = items[i], flags[i], ttls[i]
 	}
 	return pages
+}
+
+// fitsOneRequest is exact, unlike measure, because a node of an earlier release takes no pages.
+func (o *ApplyOptions) fitsOneRequest() bool {
+	size := 0
+	for _, value := range o.Items {
+		size += len(value)
+	}
+	if len(o.Items) > wire.MaxApplyKeys || size > wire.MaxApplyBytes { // without encoding a huge body
+		return false
+	}
+	doc, errDoc := o.document()
+	body, errBody := json.Marshal(doc)
+	if errDoc != nil || errBody != nil || len(body) > wire.MaxApplyBytes {
+		return false
+	}
+	elements := -1 // a node does not count the document itself, and counts an empty object twice
+	if o.Flags != nil && len(o.Flags) == 0 {
+		elements++
+	}
+	for d := json.NewDecoder(bytes.NewReader(body)); ; {
+		token, err := d.Token()
+		if err != nil {
+			return elements <= wire.MaxJSONElements
+		}
+		if token != json.Delim('}') {
+			elements++
+		}
+	}
 }
 
 // measure returns for how many keys an item counts, and at least the bytes that it adds to a body.

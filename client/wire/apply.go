@@ -6,6 +6,9 @@ const (
 	MaxApplyBytes = 8 << 20
 )
 
+// MaxJSONElements bounds the names and values in the JSON of any request.
+const MaxJSONElements = 64 << 10
+
 // ApplyItems is the body of POST /apply. Flags and TTLs have the names of Items, and
 // client.ApplyOptions describes them.
 type ApplyItems[Item any] struct {

@@ -3,6 +3,10 @@ package api_test
 import (
 	"context"
 	"fmt"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -103,4 +107,55 @@ func TestAPageContinuesOnlyAnUnfinishedChangeOfItsAuthor(t *testing.T) {
 	require.NotEqual(t, change, apply(theirs, next, "b").Want(200).Uint("first_index"))
 	require.Equal(t, change, apply(mine, next, "c").Want(200).Uint("first_index"))
 	require.NotEqual(t, change, apply(mine, next, "d").Want(200).Uint("first_index"))
+}
+
+func TestAnApplyWithinTheLimitsOfARequestHasNoPages(t *testing.T) {
+	t.Parallel()
+	s, _ := apitest.StartLocal(t)
+	node, err := url.Parse(s.URL)
+	require.NoError(t, err)
+	// As a node of the release before, the proxy does not know the parameters of a page.
+	old := httptest.NewServer(&httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
+		r.SetURL(node)
+		r.Out.URL.RawQuery = strings.ReplaceAll(r.Out.URL.RawQuery, "keys_after", "unknown")
+	}})
+	defer old.Close()
+	const full = (wire.MaxJSONElements - 4) / 8 // binary items with flags
+	for name, test := range map[string]struct {
+		count, flags int
+		value        string
+		fits         bool
+	}{
+		"most binary items": {count: wire.MaxApplyKeys, value: "\xff", fits: true},
+		"too many items":    {count: wire.MaxApplyKeys + 1, value: "v"},
+		"most bytes":        {count: 8192, value: strings.Repeat("v", 1011), fits: true},
+		"too many bytes":    {count: 8192, value: strings.Repeat("v", 1012)},
+		"most elements":     {count: full + 1, flags: full - 1, value: "\xff", fits: true},
+		"too many elements": {count: full + 1, flags: full, value: "\xff"},
+	} {
+		o := client.ApplyOptions{Prefix: "p/", Items: map[string][]byte{}, DryRun: true}
+		if test.flags > 0 {
+			o.Flags = map[string]uint64{}
+		}
+		for i := range test.count {
+			key := fmt.Sprintf("p/%04x", i)
+			o.Items[key] = []byte(test.value)
+			if i < test.flags {
+				o.Flags[key] = 1
+			}
+		}
+		o.From.Index = s.Put("/kv/other", name).Want(200).Index()
+		for address, works := range map[string]bool{s.URL: true, old.URL: test.fits} {
+			c, err := client.New(client.Config{Addresses: []string{address}})
+			require.NoError(t, err)
+			r, err := c.Changes().Apply(t.Context(), o)
+			c.CloseIdleConnections()
+			if works {
+				require.NoError(t, err, name)
+				require.EqualValues(t, test.count, r.Created, name)
+			} else {
+				require.ErrorContains(t, err, "unknown parameter", name)
+			}
+		}
+	}
 }
