@@ -151,25 +151,20 @@ func (a *applyCommand) readKeys(cmd *cobra.Command, paths []string) (kvsource.Ke
 }
 
 func (a *applyCommand) execute(cmd *cobra.Command, c *client.Client) error {
-	return a.flow(cmd, func(o client.ApplyOptions, plan client.ApplyResult) (client.ApplyResult, error) {
-		if o.DryRun {
-			return c.Changes().Apply(cmd.Context(), o)
-		}
-		return a.send(cmd, c, o, plan)
+	return a.flow(cmd, func(o client.ApplyOptions) (client.ApplyResult, error) {
+		return c.Changes().Apply(cmd.Context(), o)
 	})
 }
 
 // flow shows the plan, asks, writes and reports. send calls the node, first for the plan.
-func (a *applyCommand) flow(
-	cmd *cobra.Command, send func(o client.ApplyOptions, plan client.ApplyResult) (client.ApplyResult, error),
-) error {
+func (a *applyCommand) flow(cmd *cobra.Command, send func(client.ApplyOptions) (client.ApplyResult, error)) error {
 	o := a.options
 	var plan client.ApplyResult
 	return writeFlow[client.ApplyResult]{
 		name: "kv " + cmd.Name(), dryRun: o.DryRun, yes: a.yes, alwaysPlans: true,
 		send: func(dryRun bool) (client.ApplyResult, error) {
 			o.DryRun = dryRun
-			result, err := send(o, plan)
+			result, err := send(o)
 			if !dryRun {
 				result.Differences = plan.Differences
 			}
@@ -259,6 +254,9 @@ func (a *applyCommand) report(cmd *cobra.Command, r client.ApplyResult) error {
 		return err
 	case a.options.DryRun && r.Transactions+kept > 0:
 		return &ExitError{Code: exitDiffers}
+	case r.Conflicts > 0 && a.merges:
+		return fmt.Errorf("%s from the source; a new apply (one without --keep-after) keeps the later changes, "+
+			"and names the files that conflict with them", differ)
 	case r.Conflicts > 0:
 		return fmt.Errorf("%s from the source; a new %s (one without --keep-after) overwrites the later changes",
 			differ, cmd.Name())

@@ -1,9 +1,12 @@
 package cli
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -26,10 +29,8 @@ const maxMergeNamed = 10
 type pulledSource struct {
 	pulled    *kvsource.Pulled // nil for any other source
 	overwrite bool
-	// edited has the items that a merge changes; nil without a merge.
-	edited map[string][]byte
-	// deletes is set if the merge also removes keys.
-	deletes bool
+	// merges is set if the apply keeps what others have changed since the pull.
+	merges bool
 }
 
 func (p *pulledSource) registerPulled(cmd *cobra.Command) {
@@ -50,6 +51,12 @@ func (a *applyCommand) executeSource(cmd *cobra.Command, c *client.Client) error
 	if state.Partial {
 		return fmt.Errorf("the token may not read every key below %q; `konsul acl self` shows what it may do", o.Prefix)
 	}
+	if !o.From.IsZero() {
+		state, err = stateAt(cmd.Context(), c, o.Prefix, o.From, state.Cluster)
+		if err != nil {
+			return err
+		}
+	}
 	if !a.pulled.IsFrom(state.Cluster, o.Prefix) {
 		return a.executeWhole(cmd, c, state)
 	}
@@ -59,10 +66,27 @@ func (a *applyCommand) executeSource(cmd *cobra.Command, c *client.Client) error
 	} else {
 		err = a.executeEdits(cmd, c, state)
 	}
-	if !o.DryRun {
+	// A failed call may leave the change unfinished, and a repetition needs all edits for it.
+	if _, failed := errors.AsType[*client.Error](err); !failed && !o.DryRun {
 		a.recordApplied(cmd, c, edits, err == nil)
 	}
 	return err
+}
+
+// stateAt reads the keys of a prefix as they were at a point.
+func stateAt(
+	ctx context.Context, c *client.Client, prefix string, at client.Point, cluster string,
+) (client.PrefixState, error) {
+	var meta client.Meta
+	entries := map[string]client.Entry{}
+	list := client.ListOptions{Prefix: prefix}
+	for entry, err := range c.List(ctx, list, client.AsOf(at), client.InCluster(cluster), client.WithMeta(&meta)) {
+		if err != nil {
+			return client.PrefixState{}, err
+		}
+		entries[entry.Key] = entry
+	}
+	return client.PrefixState{Index: meta.Index, Cluster: cluster, Entries: entries}, nil
 }
 
 // executeWhole makes the prefix equal to the files, as for any other directory.
@@ -93,31 +117,42 @@ func (a *applyCommand) executeEdits(cmd *cobra.Command, c *client.Client, state 
 		fmt.Fprintln(cmd.ErrOrStderr(), "keys that differ from the last pull, and are kept:",
 			someKeys(m.Newer[:min(len(m.Newer), maxMergeNamed)], uint64(len(m.Newer))))
 	}
-	o.Items, o.TTLs, a.edited = m.Items, m.TTLs, m.Edited
-	a.deletes = o.Prune && m.Removes
-	o.From, o.Cluster = client.Point{Index: state.Index}, state.Cluster
-	if err := a.execute(cmd, c); err != nil {
-		return err
+	o.From, o.Cluster, a.merges = client.Point{Index: state.Index}, state.Cluster, true
+	var err error
+	if o.Prune && m.Removes { // a deletion needs all items, because it is a missing one
+		o.Items, o.TTLs = m.Items, m.TTLs
+		err = a.execute(cmd, c)
+	} else {
+		err = a.executeOnlyEdited(cmd, c, m, state.Entries)
 	}
-	return conflict
+	return cmp.Or(err, conflict)
 }
 
-// send carries out a plan. Of a merge it sends only the edits, so that a write of another key, as
-// during the prompt, is no conflict. A deletion needs all items, because it is a missing one.
-func (p *pulledSource) send(
-	cmd *cobra.Command, c *client.Client, o client.ApplyOptions, plan client.ApplyResult,
-) (client.ApplyResult, error) {
-	if len(p.edited) == 0 || p.deletes {
-		return c.Changes().Apply(cmd.Context(), o)
-	}
-	o.Items, o.TTLs, o.Prune = p.edited, maps.Clone(o.TTLs), false
-	maps.DeleteFunc(o.TTLs, func(key string, _ time.Duration) bool {
-		_, isEdited := p.edited[key]
+// executeOnlyEdited sends no other key, so a write of one, such as a heartbeat, is no conflict.
+// It counts those keys itself.
+func (a *applyCommand) executeOnlyEdited(
+	cmd *cobra.Command, c *client.Client, m kvsource.Merge, stored map[string]client.Entry,
+) error {
+	maps.DeleteFunc(m.TTLs, func(key string, _ time.Duration) bool {
+		_, isEdited := m.Edited[key]
 		return !isEdited
 	})
-	result, err := c.Changes().Apply(cmd.Context(), o)
-	result.Unchanged, result.Extra, result.ExtraKeys = plan.Unchanged, plan.Extra, plan.ExtraKeys
-	return result, err
+	extra := slices.DeleteFunc(slices.Sorted(maps.Keys(stored)), func(key string) bool {
+		_, isItem := m.Items[key]
+		return isItem
+	})
+	return a.flow(cmd, func(o client.ApplyOptions) (r client.ApplyResult, err error) {
+		o.Items, o.TTLs, o.Prune = m.Edited, m.TTLs, false
+		if len(o.Items) > 0 {
+			r, err = c.Changes().Apply(cmd.Context(), o)
+		} else { // which a node refuses
+			none := []client.Difference{}
+			r.From, r.Differences, r.Keys, r.ConflictKeys = o.From.Index, none, none, none
+		}
+		r.Unchanged += uint64(len(m.Items) - len(m.Edited))
+		r.Extra, r.ExtraKeys = uint64(len(extra)), extra[:min(len(extra), maxMergeNamed)]
+		return r, err
+	})
 }
 
 // conflictError names the keys and their last changes. It returns nil if there are none.

@@ -83,7 +83,7 @@ func (c *copyCommand) define(cmd *cobra.Command) *cobra.Command {
 }
 
 func (c *copyCommand) execute(cmd *cobra.Command, cluster *client.Client, source, destination string) error {
-	return c.flow(cmd, func(o client.ApplyOptions, _ client.ApplyResult) (client.ApplyResult, error) {
+	return c.flow(cmd, func(o client.ApplyOptions) (client.ApplyResult, error) {
 		result, err := cluster.Changes().Copy(cmd.Context(), client.CopyOptions{
 			Source: source, Destination: destination, Move: c.move, Prune: o.Prune,
 			From: o.From, Cluster: o.Cluster, Partial: o.Partial, DryRun: o.DryRun, Message: o.Message,
