@@ -39,6 +39,8 @@ type ImportOptions struct {
 	// From is the state with which the keys are compared, usually the From of a dry run. A key that
 	// has changed since is a conflict, and is kept. With zero there are no conflicts.
 	From Point
+	// Partial writes the other keys if some are conflicts.
+	Partial bool
 	// DryRun checks and counts everything, and changes nothing.
 	DryRun bool
 	// Message is as in [Message]. The change of the keys carries it.
@@ -71,8 +73,8 @@ func (b Backups) Export(ctx context.Context, w io.Writer, o ExportOptions, optio
 // which [Changes.Undo] reverts with the result's FirstIndex. Services and nodes have no undo.
 //
 // If r can seek, as a file can, Import first sends it as a dry run. So an invalid document changes
-// nothing, and neither does a conflict, for which the result comes with ErrWithheld. A stream is
-// sent once, and is written while it is read.
+// nothing, and neither does a conflict, for which the result comes with ErrWithheld, unless Partial
+// is set. A stream is sent once, and is written while it is read.
 //
 // After an error the result has the counts so far, and Error.Index names the unfinished change.
 // A call with the result's From completes it. From is 0 after a failed dry run, and for a stream
@@ -93,7 +95,7 @@ func (b Backups) Import(ctx context.Context, r io.Reader, o ImportOptions) (Impo
 	if err != nil {
 		return ImportResult{}, err
 	}
-	if plan.Conflicts > 0 {
+	if plan.Conflicts > 0 && !o.Partial {
 		plan.Services, plan.UpdatedServices, plan.Nodes = 0, 0, 0
 		return plan, apicall.Withheld()
 	}
@@ -135,6 +137,9 @@ func (b Backups) sendImport(ctx context.Context, r io.Reader, o ImportOptions) (
 	}
 	req.setMessage(o.Message)
 	req.setPoint("from", o.From)
+	if o.Partial {
+		req.set("partial", "true")
+	}
 	if o.DryRun {
 		req.set("dry_run", "true")
 		req.Read = true // it changes nothing

@@ -1185,6 +1185,7 @@ paths:
         - $ref: "#/components/parameters/WithMessage"
         - $ref: "#/components/parameters/DryRun"
         - {name: from, in: query, schema: {$ref: "#/components/schemas/Point"}, description: Keys that have changed after this state are kept. By default they are overwritten.}
+        - $ref: "#/components/parameters/Partial"
         - name: on_conflict
           in: query
           description: The treatment of keys, services and nodes that exist.

@@ -26,16 +26,18 @@ type importTest struct {
 	t *testing.T
 	// failIn makes the write with this number fail; 1 = the next.
 	failIn atomic.Int32
+	// failure is the error of that write.
+	failure error
 }
 
 func newImportTest(t *testing.T) *importTest {
-	i, local := &importTest{t: t}, apitest.NewLocal(t)
+	i, local := &importTest{t: t, failure: raftstore.ErrOutcomeUnknown}, apitest.NewLocal(t)
 	local.BeginLargeChange()
 	i.Server = apitest.Start(t, apitest.Config{}, &apitest.Node{
 		Node: local,
 		ApplyFunc: func(ctx context.Context, p raftstore.Proposal) (*fsmcommand.Result, error) {
 			if i.failIn.Add(-1) == 0 {
-				return nil, raftstore.ErrOutcomeUnknown
+				return nil, i.failure
 			}
 			return local.Apply(ctx, p)
 		},

@@ -20,6 +20,8 @@ type LoadOptions struct {
 	// From is the state that is compared. Later writes are conflicts, and are kept. If it is zero,
 	// each key is compared when it arrives, and OnConflict also applies to a write in between.
 	From wire.Point
+	// Partial writes the other keys if some have changed after From.
+	Partial bool
 	// DryRun only counts the keys.
 	DryRun bool
 }
@@ -47,7 +49,10 @@ func (k *KV) Load(
 	defer j.report.close()
 	first := l.from.Index()
 	commit := commitOptions{from: l.from, target: first, follows: o.From.IsZero()}
-	commit.allOrNothing = !commit.follows || o.OnConflict == wire.FailOnConflict
+	commit.allOrNothing = !o.Partial
+	if commit.follows {
+		commit.allOrNothing = o.OnConflict == wire.FailOnConflict
+	}
 	err = j.pass(commit, func(p *planner) error {
 		l.plan = p
 		return read(l)

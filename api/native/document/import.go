@@ -60,6 +60,10 @@ func importOptions(q *api.Query) (o transfer.ImportOptions, err error) {
 	if err != nil {
 		return o, err
 	}
+	o.Partial, err = q.Flag("partial")
+	if err != nil {
+		return o, err
+	}
 	o.From, err = q.Point("from")
 	if err != nil {
 		return o, err

@@ -31,7 +31,7 @@ func importCommand() *cobra.Command {
 			"and nodes.\n\n" +
 			"If the file is invalid, or has no key with --prefix, nothing is written and the\n" +
 			"exit status is 2. If another client changes one of its keys during the prompt,\n" +
-			"nothing is written and the status is 1.\n\n" +
+			"nothing is written and the status is 1. --partial writes the other keys.\n\n" +
 			"A pipe cannot be read twice, so it is written while it is read, and an error\n" +
 			"can leave a part of it. An interrupted import says how to finish or undo it.",
 		Example: "  konsul import data.json\n  konsul import --dry-run --on-conflict fail data.json\n" +
@@ -72,7 +72,9 @@ func importCommand() *cobra.Command {
 	cmd.Flags().StringVar(&o.Prefix, "prefix", "", "only keys with this prefix, and no services")
 	cmd.Flags().Var(pointFlag{&o.From}, "keep-after", keepAfterHelp)
 	cmd.Flags().BoolVar(&i.yes, "yes", false, "skip the confirmation prompt")
+	cmd.Flags().BoolVar(&o.Partial, "partial", false, "write the other keys if some were changed meanwhile")
 	cmd.MarkFlagsMutuallyExclusive("keep-after", "from-consul")
+	cmd.MarkFlagsMutuallyExclusive("partial", "from-consul")
 	registerMessage(cmd, &o.Message)
 	CompleteValues(cmd, "on-conflict", "overwrite", "skip", "fail")
 	return cmd
@@ -106,7 +108,7 @@ func (i *fileImport) execute(cmd *cobra.Command, c *client.Client, name string, 
 			if !source.isFile {
 				return "a pipe has no preview: the import overwrites keys while it reads them", nil
 			}
-			if plan.Conflicts > 0 || plan.Keys-plan.Unchanged+plan.Services+plan.Nodes == 0 {
+			if (plan.Conflicts > 0 && !o.Partial) || plan.Keys-plan.Unchanged+plan.Services+plan.Nodes == 0 {
 				return "", nil
 			}
 			o.From = client.Point{Index: plan.From}
@@ -139,7 +141,8 @@ func (i *fileImport) report(cmd *cobra.Command, r client.ImportResult) error {
 
 func describeImport(r client.ImportResult, isPlan bool) string {
 	if r.Withheld > 0 {
-		return "no key is written, because some have changed" + conflictLines(r.ConflictKeys, r.Conflicts)
+		return "no key is written, because some have changed; --partial writes the other " +
+			plural(r.Withheld, "key", "keys") + conflictLines(r.ConflictKeys, r.Conflicts)
 	}
 	did, counts := "imported", "\n%s created, %d overwritten, %d unchanged"
 	if isPlan {
