@@ -13,8 +13,8 @@ const (
 	LogHistoryDrop = "history_drop"
 )
 
-// LogEvent is a restore, a recovery or a drop of the history, in the response to GET /changes. It
-// cannot be undone.
+// LogEvent is a restore, a recovery or a drop of the history, in the response to GET /changes. An undo
+// does not take it.
 type LogEvent struct {
 	Index uint64 `json:"index"`
 	// Time and Author are as for the change of a key.
@@ -43,7 +43,11 @@ func (e LogEvent) Summary() string {
 
 // DescribeIndex explains why the event's index cannot be shown or undone as a change.
 func (e LogEvent) DescribeIndex() string {
-	return fmt.Sprintf("index %d is %s, which has no differences to show and cannot be undone", e.Index, e.noun())
+	text := fmt.Sprintf("index %d is %s, which has no differences to show or to undo", e.Index, e.noun())
+	if e.Kind == LogRestore {
+		text += " (`konsul backup list` has the data that it replaced, while that is kept)"
+	}
+	return text
 }
 
 // DescribeGap says what a log may lack up to its oldest index. events are those of one page, so a
