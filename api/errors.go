@@ -54,7 +54,7 @@ var Statuses = func() map[string]int {
 		http.StatusConflict: "cas_conflict exists not_integer overflow limit_reached registry_full " +
 			"lock_held lock_delay not_holder policy_in_use acl_bootstrapped " +
 			"wrong_cluster wrong_state already_running removed last_voter would_lose_quorum not_voter " +
-			"address_in_use member_exists not_admitted host_conflict",
+			"address_in_use member_exists not_admitted host_conflict withheld",
 		http.StatusGone:                  "compacted reset service_expired",
 		http.StatusRequestEntityTooLarge: "too_large",
 		http.StatusUnsupportedMediaType:  "unsupported_media_type",

@@ -2379,7 +2379,7 @@ components:
     ApplyResult:
       type: object
       description: Numbers of keys. The lists of names have the first ten. Only a dry run lists `differences`.
-      required: [differences, from, transactions, created, updated, deleted, unchanged, extra, skipped, conflicts, extra_keys, skipped_keys, conflict_keys, keys]
+      required: [from, transactions, created, updated, deleted, unchanged, extra, skipped, conflicts, extra_keys, skipped_keys, conflict_keys, keys]
       properties:
         error: {type: string, description: With status 409.}
         code: {$ref: "#/components/schemas/ErrorCode"}

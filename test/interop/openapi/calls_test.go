@@ -94,6 +94,9 @@ func newSamples(c *checkedClient, n *clustertest.Node, operation string) samples
 		"applyKeys prefix":              "a/",
 		"applyKeys keys_encoding":       nil, // no item has the prefix in both encodings
 		"applyKeys items":               raw(`{"a/text":"v"}`),
+		"applyKeys keys_after":          "a/",
+		"copyKeys destination":          "copy",
+		"copyKeys prune":                false, // only for folders
 		"transaction compare":           raw(`[{"key":"text","target":"exists","op":"=","value":true}]`),
 		"transaction then":              raw(`[{"op":"get","key":"text"}]`),
 		"transaction else":              raw(`[{"op":"get","key":"text"}]`),
@@ -107,6 +110,8 @@ func newSamples(c *checkedClient, n *clustertest.Node, operation string) samples
 	switch operation {
 	case "uploadBackup":
 		s["body"] = string(c.do(200, "GET /snapshot", "").Body)
+	case "importData": // a prefix must select a key
+		s["prefix"] = ""
 	case "putLoginRule":
 		s["issuer"] = "https://issuer.example"
 		s["claims"] = raw(`{"sub":"text"}`)
