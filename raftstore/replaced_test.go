@@ -69,6 +69,7 @@ func randomText(size int) string {
 }
 
 func encrypted(t *testing.T) func(int, *raftstore.Config) {
+	t.Helper()
 	path := filepath.Join(t.TempDir(), "key")
 	require.NoError(t, os.WriteFile(path, []byte(encryption.NewKeyLine()), 0o600))
 	keys, err := encryption.ReadKeyFile(path)
@@ -176,6 +177,7 @@ func TestANodeInMemoryKeepsEvenAnEmptyState(t *testing.T) {
 // pausedRestore restores a backup that lacks the key "only". It calls during when the node has
 // switched and writes still pause.
 func pausedRestore(t *testing.T, n *raftstoretest.Node, during func()) uint64 {
+	t.Helper()
 	wrong := raftstoretest.Save(t, n, 0)
 	n.MustPut("only", "copy")
 	once := sync.OnceFunc(during)

@@ -98,7 +98,7 @@ func TestTheConfirmationOfARestoreDescribesTheBackup(t *testing.T) {
 	s.Post("/backup", "").Want(200)
 	s.Put("/kv/b", "v").Want(200)
 	_, err = dir.Save(func(to io.Writer) (snapshot.Header, snapshot.Footer, error) {
-		made := time.Now().Add(-73 * time.Hour).UnixNano() //nolint:forbidigo // a date
+		made := time.Now().Add(-73 * time.Hour).UnixNano()
 		h := snapshot.Header{ClusterID: "staging", Index: 1, Keys: 437, CreatedAt: made}
 		w, err := snapshot.NewWriter(to, h)
 		require.NoError(t, err)

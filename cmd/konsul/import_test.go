@@ -31,6 +31,7 @@ type importTest struct {
 }
 
 func newImportTest(t *testing.T) *importTest {
+	t.Helper()
 	i, local := &importTest{t: t, failure: raftstore.ErrOutcomeUnknown}, apitest.NewLocal(t)
 	local.BeginLargeChange()
 	i.Server = apitest.Start(t, apitest.Config{}, &apitest.Node{

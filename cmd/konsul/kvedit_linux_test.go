@@ -100,7 +100,8 @@ func (e *editTest) begin(args ...string) *editDialog {
 	keyboard, tty := terminal(e.T)
 	d := &editDialog{T: e.T, keyboard: keyboard, screen: &testkit.Log{}, ended: make(chan int, 1)}
 	p := program{stdin: tty, stdout: d.screen, stderr: d.screen}
-	go func() { d.ended <- run(e.Context(), append([]string{"kv", "edit", "--show-stored"}, args...), p, func() {}) }()
+	args = append([]string{"kv", "edit", "--show-stored"}, args...) // the screen is no terminal
+	go func() { d.ended <- run(e.Context(), args, p, func() {}) }()
 	return d
 }
 

@@ -17,6 +17,7 @@ import (
 // beginParts writes three parts of four keys, in the folders a/, b/ and c/. Other writes come
 // before each part. The key b/0 has an old value. The change stays unfinished.
 func beginParts(t *testing.T) (*apitest.Local, *apitest.LargeChange) {
+	t.Helper()
 	l := apitest.NewLocal(t)
 	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}}, l, nil)
 	writer, _ := l.Token(t, `{"keys":{"":"write"}}`, 0)

@@ -6,12 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/client/wire"
-	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/syntax"
 	"github.com/neogan74/konsul/internal/textdiff"
 )
@@ -116,7 +116,7 @@ func (e *editCommand) read(ctx context.Context) (client.Entry, error) {
 			"or write it with `konsul kv put`", entry.Session)
 	case entry.ExpiresIn > 0, entry.ModifyIndex == e.stored.ModifyIndex && e.stored.ExpiresIn > 0:
 		// The rest is 0 just before the key expires, and a write would then make it permanent.
-		entry.ExpiresIn = max(entry.ExpiresIn, keys.MinTTL)
+		entry.ExpiresIn = max(entry.ExpiresIn, time.Second) // the shortest TTL that a node accepts
 	}
 	return entry, err
 }
