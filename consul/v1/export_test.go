@@ -155,7 +155,7 @@ func TestImportRefusesTheChecksOfAnUnknownMember(t *testing.T) {
 	require.NotContains(t, s.Get("/v1/agent/checks").Object(), "disk", "the check of another machine")
 	require.NotContains(t, s.Get("/v1/catalog/services").Object(), "web", "it would look healthy")
 
-	s.Post("/import?prefix=app/", file).Want(200)
+	s.Post("/import?prefix=app/", strings.Replace(file, "{", `{"kv":{"app/k":"v"},`, 1)).Want(200)
 	s.Post("/import", strings.ReplaceAll(file, "old1", "one")).Want(200)
 	require.Contains(t, s.Get("/v1/agent/checks").Object(), "disk")
 }

@@ -16,6 +16,9 @@ import (
 	"github.com/neogan74/konsul/internal/textdiff"
 )
 
+// minTTL is the shortest TTL that a node accepts.
+const minTTL = 100 * time.Millisecond
+
 // maxEditRounds bounds the attempts to write a key that another client changes all the time.
 const maxEditRounds = 20
 
@@ -116,7 +119,7 @@ func (e *editCommand) read(ctx context.Context) (client.Entry, error) {
 			"or write it with `konsul kv put`", entry.Session)
 	case entry.ExpiresIn > 0, entry.ModifyIndex == e.stored.ModifyIndex && e.stored.ExpiresIn > 0:
 		// The rest is 0 just before the key expires, and a write would then make it permanent.
-		entry.ExpiresIn = max(entry.ExpiresIn, time.Second) // the shortest TTL that a node accepts
+		entry.ExpiresIn = max(entry.ExpiresIn, minTTL)
 	}
 	return entry, err
 }
