@@ -62,7 +62,7 @@ type logScanner func(history.LogOptions, logVisitor) (history.LogResult, error)
 // withinParts returns a scanner that reads only the ascending indexes, and nothing between them.
 func withinParts(indexes []uint64, scan logScanner) logScanner {
 	return func(o history.LogOptions, visit logVisitor) (result history.LogResult, err error) {
-		more, start := true, time.Now()
+		more, found, start := true, false, time.Now()
 		for _, index := range slices.Backward(indexes) {
 			if index <= o.Since || (o.After.Index > 0 && index > o.After.Index) {
 				continue
@@ -73,13 +73,14 @@ func withinParts(indexes []uint64, scan logScanner) logScanner {
 				one.After = history.LogPosition{Index: index + 1}
 			}
 			result, err = scan(one, func(e history.LogEntry) bool {
-				more = visit(e)
+				more, found = visit(e), true
 				return more
 			})
 			if err != nil || !more {
 				break
 			}
-			if index > indexes[0] && o.PauseAfter > 0 && time.Since(start) > o.PauseAfter {
+			// An empty first page would look like a change that does not exist.
+			if found && index > indexes[0] && o.PauseAfter > 0 && time.Since(start) > o.PauseAfter {
 				result.PausedAt = index
 				break
 			}

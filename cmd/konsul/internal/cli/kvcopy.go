@@ -29,7 +29,8 @@ func kvCopy(f *kvFlags) *cobra.Command {
 			"not contain the other. If SOURCE has no key, the exit status is 3.\n\n" +
 			"The copies get the flags and the rest of the TTLs, but no locks. Keys that end\n" +
 			"with a session are skipped. If a key to be written is locked or another client\n" +
-			"changes it meanwhile, the command writes nothing and exits with 1.\n\n" +
+			"changes it meanwhile, the command writes nothing and exits with 1. Once a large\n" +
+			"copy has begun, it keeps such a key, writes the others and exits with 1.\n\n" +
 			"The values may be secrets, so they are shown only on a terminal or with\n" +
 			"--show-stored.",
 		Example: "  konsul kv copy staging/ prod/ --prune -m 'release 42'\n" +
@@ -48,8 +49,8 @@ func kvMove(f *kvFlags) *cobra.Command {
 			"Each key is deleted in the transaction that writes its copy, so even an\n" +
 			"interrupted move loses no value.\n\n" +
 			"If a key of SOURCE is locked or another client changes it meanwhile, the\n" +
-			"command writes nothing and exits with 1. With --partial, that key stays where\n" +
-			"it is, and the others move.",
+			"command writes nothing and exits with 1. With --partial, or once a large move\n" +
+			"has begun, that key stays where it is, and the others move.",
 		Example: "  konsul kv move billing/ payments/\n" +
 			"  konsul kv move app/pasword app/password",
 	})
@@ -79,6 +80,7 @@ func (c *copyCommand) define(cmd *cobra.Command) *cobra.Command {
 		})
 	}
 	c.registerPlan(cmd)
+	cmd.Flags().Lookup("keep-after").Usage = "take SOURCE as it was at this point, and keep later writes"
 	return cmd
 }
 
