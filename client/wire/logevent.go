@@ -13,8 +13,8 @@ const (
 	LogHistoryDrop = "history_drop"
 )
 
-// LogEvent is a restore, a recovery or a drop of the history, in the response to GET /changes. An undo
-// does not take it.
+// LogEvent is a restore, a recovery or a drop of the history, in the response to GET /changes. An
+// undo does not take it.
 type LogEvent struct {
 	Index uint64 `json:"index"`
 	// Time and Author are as for the change of a key.

@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
-	"strings"
 	"time"
 
 	"github.com/neogan74/konsul/client"
@@ -62,12 +60,9 @@ func (r *clusterRestore) confirm(o client.RestoreOptions) error {
 	return Confirm(r.cmd, out)
 }
 
-// lacksDryRun reports whether a node has refused dry_run as an unknown field or parameter.
-func lacksDryRun(err error) bool {
-	e, ok := errors.AsType[*client.Error](err)
-	return ok && e.Status == http.StatusBadRequest &&
-		strings.Contains(e.Message, "unknown") && strings.Contains(e.Message, "dry_run")
-}
+// lacksDryRun reports whether a node may have refused dry_run as an unknown field or parameter. The
+// faults of a backup have other codes, and any other bad request also fails the restore itself.
+func lacksDryRun(err error) bool { return errors.Is(err, client.ErrBadRequest) }
 
 // formatTime bounds the request for the log format, which a restore does not depend on.
 const formatTime = 5 * time.Second
