@@ -3,9 +3,7 @@ package kv
 import (
 	"cmp"
 	"context"
-	"errors"
 
-	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/service/request"
 )
 
@@ -89,20 +87,9 @@ func (j *rewriteJob) continueOwn(change uint64) error {
 	if err != nil || !parts.Unfinished {
 		return err
 	}
-	first, err := j.node.ViewAt(parts.Name)
-	if err != nil {
-		return err
-	}
-	defer first.Close()
-	err = first.Changed(j.ctx, history.EntryOptions{Expected: 1}, func(c history.KeyChange) error {
-		// Only a deletion has its author in the annotation.
-		if cmp.Or(c.After.GetAuthor(), c.Annotation.GetAuthor()) == j.caller.Author() {
-			j.writer.Continue(parts.Name)
-		}
-		return ErrStop
-	})
-	if errors.Is(err, ErrStop) {
-		return nil
+	first, err := v.Annotation(parts.Name)
+	if first != nil && first.Author == j.caller.Author() {
+		j.writer.Continue(parts.Name)
 	}
 	return err
 }
