@@ -1,13 +1,17 @@
 package ui
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
+	"github.com/neogan74/konsul/internal/persistence/history"
+	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/service"
 )
 
@@ -174,4 +178,39 @@ func TestThePageOfAChangeWhoseFirstPartsHaveLeftTheHistory(t *testing.T) {
 	require.Contains(t, page, "also has other keys")
 	post(s, undoTarget(page), "partial=on").Want(200)
 	s.Get("/kv/d/0").Want(404)
+}
+
+// pausingView ends each search of the log as one that has taken too long for the part at an index.
+type pausingView struct {
+	service.StateView
+	at uint64
+}
+
+func (v pausingView) Log(
+	ctx context.Context, o history.LogOptions, visit func(history.LogEntry) bool,
+) (history.LogResult, error) {
+	o.Since = max(o.Since, v.at)
+	result, err := v.StateView.Log(ctx, o, visit)
+	result.PausedAt = v.at + 1
+	return result, err
+}
+
+func TestAnUncountedChangeHasAtLeastItsNumberOfKeys(t *testing.T) {
+	s, l, _ := serve(t, apitest.Config{})
+	large := beginParts(s, l, "")
+	large.Finish()
+	require.NotContains(t, source(s, changeURL(large.Parts[0])), "at least")
+
+	console := func(s *service.Service) api.Frontend { return New(s).Frontend() }
+	slow := apitest.Start(t, apitest.Config{Frontends: []apitest.Frontend{console}}, &apitest.Node{
+		Node: l,
+		ViewFunc: func(ctx context.Context, o raftstore.ReadOptions) (service.StateView, raftstore.ReadInfo, error) {
+			v, info, err := l.View(ctx, o)
+			return pausingView{v, large.Parts[0]}, info, err
+		},
+	}, nil)
+	page := source(slow, changeURL(large.Parts[0]))
+	require.Contains(t, page, fmt.Sprintf("Keys<dd>at least %d<", 2*partKeys))
+	require.Contains(t, page, fmt.Sprintf("All keys, at least %d,", 2*partKeys))
+	require.Contains(t, source(slow, "/ui/activity"), fmt.Sprintf("and at least %d more", 2*partKeys-5))
 }

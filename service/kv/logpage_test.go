@@ -2,6 +2,7 @@ package kv
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -43,5 +44,24 @@ func TestARowSaysIfTheSearchHasEndedAmongItsParts(t *testing.T) {
 		page.markUncounted(pausedAt)
 		require.Len(t, page.entries, 1)
 		require.Equal(t, want, page.entries[0].Uncounted, pausedAt)
+	}
+}
+
+func TestASearchAmongPartsPausesOnlyAfterAKeyAndBeforeAPart(t *testing.T) {
+	for withKeys, want := range map[uint64]uint64{30: 30, 20: 20, 10: 0} {
+		synctest.Test(t, func(t *testing.T) {
+			slow := func(o history.LogOptions, visit logVisitor) (history.LogResult, error) {
+				time.Sleep(2 * time.Second)
+				if index := o.Since + 1; index <= withKeys {
+					visit(history.LogEntry{Index: index, Key: []byte("a"), Change: 10})
+				}
+				return history.LogResult{}, nil
+			}
+			page := newLogPage(LogOptions{}, time.Time{}, nil)
+			result, err := page.fill(history.LogOptions{PauseAfter: time.Second}, withinParts([]uint64{10, 20, 30}, slow))
+			require.NoError(t, err)
+			require.Equal(t, want, result.PausedAt)
+			require.Len(t, page.entries, 1)
+		})
 	}
 }
