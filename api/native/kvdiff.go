@@ -30,8 +30,7 @@ func (h kvHandlers) diff(r *api.Request) error {
 		return err
 	}
 	o := kv.DiffOptions{Prefix: []byte(prefix), After: fromCursor(after), From: from, To: to, Limit: limit}
-	r.Out = append(r.Out, `{"differences":[`...)
-	out := differenceWriter{r: r, before: values, after: values}
+	out := beginDifferences(r, values, values)
 	page, err := h.keys.Diff(r.Context(), r.Caller(), read, o, out.push)
 	if err != nil {
 		return err
@@ -49,16 +48,26 @@ func (h kvHandlers) apply(r *api.Request) error {
 	if err != nil {
 		return err
 	}
-	r.Out = append(r.Out, `{"differences":[`...)
-	out := differenceWriter{r: r, before: true} // the client has the new values
+	out := beginDifferences(r, true, false) // the client has the new values
 	result, err := h.keys.Apply(r.Context(), r.Caller(), o, out.push)
-	if err != nil {
+	return respondApplied(r, o.DryRun, result, err)
+}
+
+// respondApplied ends the response to an apply or a copy.
+func respondApplied(r *api.Request, dryRun bool, result wire.Applied, err error) error {
+	switch {
+	case err != nil:
 		return err
-	}
-	if !o.DryRun && result.WroteNothing() {
+	case !dryRun && result.WroteNothing():
 		return jsonbody.SendWithheld(r, result)
 	}
 	return endDifferences(r, result)
+}
+
+// beginDifferences begins a response with the array of differences.
+func beginDifferences(r *api.Request, before, after bool) *differenceWriter {
+	r.Out = append(r.Out, `{"differences":[`...)
+	return &differenceWriter{r: r, before: before, after: after}
 }
 
 // endDifferences closes the array that begins a response, and adds the fields of result.
@@ -67,29 +76,27 @@ func endDifferences(r *api.Request, result any) error {
 	return r.End()
 }
 
-func readApply(r *api.Request) (kv.ApplyOptions, error) {
-	prefix, _ := r.Query.Text("prefix")
+func readApplyMode(r *api.Request) (kv.ApplyMode, error) {
 	from, errFrom := r.Query.Point("from")
 	prune, errPrune := r.Query.Flag("prune")
 	partial, errPartial := r.Query.Flag("partial")
 	dryRun, errDryRun := r.Query.Flag("dry_run")
+	mode := kv.ApplyMode{From: from, Prune: prune, Partial: partial, DryRun: dryRun}
+	return mode, cmp.Or(errFrom, errPrune, errPartial, errDryRun)
+}
+
+func readApply(r *api.Request) (kv.ApplyOptions, error) {
+	prefix, _ := r.Query.Text("prefix")
+	mode, errMode := readApplyMode(r)
 	after, _ := r.Query.Text("keys_after")
 	until, _ := r.Query.Text("keys_until")
 	change, _, errChange := r.Query.Number("change")
 	more, errMore := r.Query.Flag("more")
 	o := kv.ApplyOptions{
-		Prefix:  []byte(prefix),
-		Items:   map[string][]byte{},
-		From:    from,
-		Prune:   prune,
-		Partial: partial,
-		DryRun:  dryRun,
-		After:   []byte(after),
-		Until:   []byte(until),
-		Change:  change,
-		More:    more,
+		Prefix: []byte(prefix), Items: map[string][]byte{}, ApplyMode: mode,
+		After: []byte(after), Until: []byte(until), Change: change, More: more,
 	}
-	if err := cmp.Or(errFrom, errPrune, errPartial, errDryRun, errChange, errMore); err != nil {
+	if err := cmp.Or(errMode, errChange, errMore); err != nil {
 		return o, err
 	}
 	var in wire.ApplyItems[batchItem]

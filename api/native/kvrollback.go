@@ -32,6 +32,11 @@ func (h kvHandlers) undo(r *api.Request) error {
 		return h.previewMerge(r, o)
 	}
 	res, err := h.keys.Undo(r.Context(), r.Caller(), o)
+	return respondRolledBack(r, dryRun, res, err)
+}
+
+// respondRolledBack responds to an undo or a rollback.
+func respondRolledBack(r *api.Request, dryRun bool, res wire.RolledBack, err error) error {
 	if err == nil && !dryRun && res.WroteNothing() {
 		return jsonbody.SendWithheld(r, res)
 	}
@@ -93,8 +98,5 @@ func (h kvHandlers) rollback(r *api.Request) (err error) {
 		o.Key = name
 	}
 	res, err := h.keys.Rollback(r.Context(), r.Caller(), o)
-	if err == nil && !o.DryRun && res.WroteNothing() {
-		return jsonbody.SendWithheld(r, res)
-	}
-	return respond(r, res, err)
+	return respondRolledBack(r, o.DryRun, res, err)
 }

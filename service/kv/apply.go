@@ -22,6 +22,18 @@ import (
 // maxPlanKeys is how many differences a dry run visits: all items, and as many removals.
 const maxPlanKeys = 2 * wire.MaxApplyKeys
 
+// ApplyMode has the options that an apply and a copy share.
+type ApplyMode struct {
+	// From is the state that is compared and copied; zero = the newest. Later writes are kept.
+	From wire.Point
+	// Prune removes the keys that are not among the items.
+	Prune bool
+	// Partial writes the other keys if some are conflicts or locked.
+	Partial bool
+	// DryRun changes nothing.
+	DryRun bool
+}
+
 // ApplyOptions has the wanted state of a prefix.
 type ApplyOptions struct {
 	// Prefix must end with a slash, so that pruning "app" cannot remove "apple".
@@ -33,14 +45,7 @@ type ApplyOptions struct {
 	Flags map[string]uint64
 	// TTLs has the items that expire. An otherwise equal key keeps a TTL that is at least as long.
 	TTLs map[string]time.Duration
-	// From is the state that is compared; zero = the newest. Later writes are kept.
-	From wire.Point
-	// Prune removes the keys that are not among the items.
-	Prune bool
-	// Partial writes the other keys if some are conflicts or locked.
-	Partial bool
-	// DryRun changes nothing.
-	DryRun bool
+	ApplyMode
 
 	// The other fields let several calls with one From apply more items than one may have.
 

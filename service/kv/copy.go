@@ -21,9 +21,7 @@ type CopyOptions struct {
 	Source, Destination []byte
 	// Move also deletes the keys of the source.
 	Move bool
-	// From is also the state that is copied. These fields are as in ApplyOptions.
-	From                   wire.Point
-	Prune, Partial, DryRun bool
+	ApplyMode
 }
 
 // Copy is Apply with the stored keys of the source as its items. The copies get their flags and the

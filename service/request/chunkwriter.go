@@ -3,6 +3,7 @@ package request
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -113,6 +114,14 @@ func (w *ChunkWriter) ApplyPart(txn *command.Txn, more bool) (res *command.Resul
 
 // Unfinished returns the name of the change that still lacks its last part; 0 = none.
 func (w *ChunkWriter) Unfinished() uint64 { return w.unfinished }
+
+// NameUnfinished adds that change to the error of the job, if there is one.
+func (w *ChunkWriter) NameUnfinished(e *apierror.Error) {
+	if w.unfinished > 0 {
+		e.Index = new(w.unfinished)
+		e.Text += fmt.Sprintf("; change %d is unfinished", w.unfinished)
+	}
+}
 
 // Continue makes the next parts belong to an unfinished change of an earlier request.
 func (w *ChunkWriter) Continue(change uint64) { w.unfinished = change }

@@ -144,9 +144,8 @@ func (im *Importer) failure(ctx context.Context, done wire.ImportResult, err err
 	default:
 		e.Text += "; " + counts + " were imported before"
 	}
-	if change := im.w.Unfinished(); change > 0 && !im.options.DryRun {
-		e.Index = new(change)
-		e.Text += fmt.Sprintf("; change %d is unfinished", change)
+	if !im.options.DryRun {
+		im.w.NameUnfinished(&e)
 	}
 	return &e
 }
