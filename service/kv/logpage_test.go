@@ -58,7 +58,8 @@ func TestASearchAmongPartsPausesOnlyAfterAKeyAndBeforeAPart(t *testing.T) {
 				return history.LogResult{}, nil
 			}
 			page := newLogPage(LogOptions{}, time.Time{}, nil)
-			result, err := page.fill(history.LogOptions{PauseAfter: time.Second}, withinParts([]uint64{10, 20, 30}, slow))
+			scan := withinParts([]uint64{10, 20, 30}, slow)
+			result, err := page.fill(history.LogOptions{PauseAfter: time.Second}, scan)
 			require.NoError(t, err)
 			require.Equal(t, want, result.PausedAt)
 			require.Len(t, page.entries, 1)
