@@ -15,7 +15,6 @@ func TestARefusedBackupIsLoggedAndCountedInV1(t *testing.T) {
 
 func TestANewClusterServesAsSoonAsItIsReadyInV1(t *testing.T) {
 	testkit.Long(t)
-	t.Parallel()
 	sendAsSoonAsReady(t, []firstRequest{
 		{"PUT", "/v1/session/create", `{}`, 200},
 		{"PUT", "/v1/agent/service/register", `{"Name":"web"}`, 200},

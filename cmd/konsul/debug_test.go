@@ -50,9 +50,10 @@ func unpack(t *testing.T, packed []byte) map[string]string {
 	}
 }
 
+// The test is serial, because it profiles the whole process, and for the reason that
+// sendAsSoonAsReady gives.
 func TestDebugAndLogLevel(t *testing.T) {
 	testkit.Long(t)
-	t.Parallel()
 	clusterKey, masterKey := encryption.NewKeyLine(), encryption.NewKeyLine()
 	token, key, value, name := rand.Text()+rand.Text(), rand.Text(), rand.Text(), rand.Text()
 	tokenFile := tempFile(t, token)

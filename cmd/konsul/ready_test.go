@@ -17,7 +17,6 @@ import (
 // A new cluster accepts every kind of request as soon as a node is ready.
 func TestANewClusterServesAsSoonAsItIsReady(t *testing.T) {
 	testkit.Long(t)
-	t.Parallel()
 	sendAsSoonAsReady(t, []firstRequest{
 		{"POST", "/sessions", `{"ttl":"1m"}`, http.StatusCreated},
 		{"PUT", "/services/web", `{"address":"h","port":1}`, http.StatusOK},
@@ -32,6 +31,9 @@ type firstRequest struct {
 
 // sendAsSoonAsReady starts new clusters, and sends the requests to each as soon as a node is ready.
 // Each request must succeed at the first attempt.
+//
+// Call it from a serial test. Until they have a leader, three nodes make 24 TLS handshakes a
+// second, which under the race detector leave little CPU time for another cluster or test.
 func sendAsSoonAsReady(t *testing.T, requests []firstRequest) {
 	t.Helper()
 	for name, c := range map[string]struct {
@@ -43,7 +45,6 @@ func sendAsSoonAsReady(t *testing.T, requests []firstRequest) {
 		"three nodes with a configured token": {nodes: 3, token: "a-secret-of-the-first-token-0123456789"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
 			args := []string{"--acl-enabled", "--tls-cluster-key-file=" + tempFile(t, encryption.NewKeyLine()),
 				fmt.Sprint("--bootstrap-expect=", c.nodes), "--dns-addr="}
 			if c.token != "" {

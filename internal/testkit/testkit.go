@@ -33,7 +33,13 @@ func Main(m goleak.TestingM, ignore ...goleak.Option) {
 // MostlyWaiting raises the default of -parallel for a package whose tests mostly wait, such as for
 // processes. Call it before Main. Other packages keep Go's default, the number of processors: each
 // open engine holds tens of megabytes, and more of them at once only cost page faults.
+//
+// It does nothing under the race detector, where the same tests mostly compute. Eight of them would
+// share the processors of one process, and each would reach Timeout sooner.
 func MostlyWaiting() {
+	if Race() {
+		return
+	}
 	if err := flag.Set("test.parallel", "8"); err != nil { // m.Run parses the command line later
 		panic(err)
 	}
