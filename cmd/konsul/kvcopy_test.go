@@ -1,11 +1,14 @@
 package main
 
 import (
+	"fmt"
 	"regexp"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/server/servertest"
 )
 
@@ -34,4 +37,17 @@ func TestPromoteMoveAndUndo(t *testing.T) {
 	exits(t, "kv move prod/db2 staging/", 0, "created staging/db2")
 	require.NotContains(t, exits(t, "kv move staging/ prod/", 0, "2 keys created, 0 updated, 2 deleted"), "--prune")
 	require.Equal(t, "prod/db\nprod/db2\nprod/extra\n", exits(t, "kv list", 0, "prod/db"))
+}
+
+func TestACopyDoesNotCallAnExpiredKeyLocked(t *testing.T) {
+	s, l := apitest.StartLocal(t)
+	t.Setenv("KONSUL_HTTP_ADDR", s.URL)
+	s.Put("/kv/b/old", "0").Want(200)
+	s.Put("/kv/a/old?ttl=1m", "1").Want(200)
+	from := s.Put("/kv/a/renewed?ttl=1m", "1").Want(200).Index()
+	l.Advance(2 * time.Minute)
+	s.Put("/kv/a/renewed?ttl=1m", "1").Want(200)
+	out := exits(t, fmt.Sprint("kv copy a/ b/ --keep-after ", from), 1, "expired, and are skipped: a/old, a/renewed")
+	require.Contains(t, out, "a new copy takes the current keys")
+	exits(t, "kv copy a/ b/", 0, "created b/renewed")
 }

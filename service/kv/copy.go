@@ -29,6 +29,9 @@ type CopyOptions struct {
 //
 // The caller needs read permission for the whole source, and write permission to move it. Hidden
 // keys would otherwise be missing from the copy, and Prune would delete their counterparts.
+//
+// A key that is excluded from the history must have a copy that is excluded too. Otherwise the
+// history would keep a secret, and the partial undo of a move would delete its only value.
 func (k *KV) Copy(
 	ctx context.Context, c *request.Caller, o CopyOptions, visit func(Difference) error,
 ) (result wire.Applied, err error) {
@@ -46,7 +49,7 @@ func (k *KV) Copy(
 			return err
 		}
 		defer from.Close()
-		if err := o.checkSource(j.ctx, from); err != nil {
+		if err := o.checkSource(j.ctx, from, k.node.History().IsShortLived); err != nil {
 			return err
 		}
 		var last copier
@@ -79,8 +82,8 @@ func (o *CopyOptions) check() error {
 	return nil
 }
 
-// checkSource returns an error if the source has no key, or one whose copy would be too long.
-func (o *CopyOptions) checkSource(ctx context.Context, v request.View) error {
+// checkSource returns an error if the source has no key, or one that cannot have its copy.
+func (o *CopyOptions) checkSource(ctx context.Context, v request.View, isExcluded func(key []byte) bool) error {
 	missing := "the source %.200q is no key; the name of a folder ends with a slash"
 	if isFolder(o.Source) {
 		missing = "the source %.200q has no keys"
@@ -91,6 +94,10 @@ func (o *CopyOptions) checkSource(ctx context.Context, v request.View) error {
 		if len(key) > command.MaxKeyLen {
 			return apierror.BadRequest("the key %.200q would have %d bytes, and at most %d are allowed",
 				key, len(key), command.MaxKeyLen)
+		}
+		if original := o.copies(v).storedName(key); isExcluded(original) && !isExcluded(key) {
+			return apierror.BadRequest("the key %.200q keeps no history, but its copy %.200q would: "+
+				"choose a destination in persistence.history_exclude, or write the value yourself", original, key)
 		}
 		return nil
 	})
@@ -218,6 +225,9 @@ func (c *copier) copyKey(key []byte) error {
 	if !c.Move && !c.needsWrite(d) {
 		return nil
 	}
+	if gone, err := c.hasExpiredSince(original); err != nil || (gone && d.Before == nil) {
+		return err // both sides lack the key, so nothing differs
+	}
 	ttl, lasts, err := c.remainingTTL(original.reversed(), c.commit.from)
 	if err != nil || !lasts {
 		return err
@@ -229,4 +239,18 @@ func (c *copier) copyKey(key []byte) error {
 		return c.add(d, ttl)
 	}
 	return cmp.Or(c.preview.add(c.DryRun, original, original.size()), c.addMove(d, ttl, original))
+}
+
+// hasExpiredSince reports whether the TTL of an original has ended, and nobody has renewed it.
+func (c *copier) hasExpiredSince(original Difference) (bool, error) {
+	isDue := func(kv *record.KV) bool { return kv.GetDeadline() != 0 && kv.Deadline <= c.node.ClusterTime() }
+	if !isDue(original.Before) {
+		return false, nil
+	}
+	newest, err := c.newest()
+	if err != nil {
+		return false, err
+	}
+	now, err := request.OptionalKV(newest, original.Key)
+	return now == nil || isDue(now), err
 }

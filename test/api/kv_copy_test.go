@@ -14,6 +14,7 @@ import (
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/service"
 	"github.com/neogan74/konsul/test/api/frontendtest"
@@ -62,6 +63,37 @@ func TestACopyMakesAFolderEqualToAnother(t *testing.T) {
 		"bb/":"","bb/flags":{"value":"1","flags":7},"bb/same":"1","bb/held":"1","bb/leader":"2","bbb":"1"`)
 	require.NotContains(t, string(s.Get("/kv/bb/held").Body), holder)
 	require.Zero(t, s.Post("/copy?source=a/ttl&destination=bb/ttl", "").Want(200).Uint("transactions"))
+}
+
+func TestAKeyThatHasExpiredOnBothSidesDoesNotDiffer(t *testing.T) {
+	t.Parallel()
+	for _, target := range []string{copyFolder, moveFolder} {
+		s, l := apitest.StartLocal(t)
+		from := putAll(s, "a/gone?ttl=1m=1", "a/due?ttl=3m=1", "a/k=1")
+		l.Advance(2 * time.Minute)
+		l.Sleep(2 * time.Minute)
+		require.Contains(t, string(s.Post(fmt.Sprint(target, "&from=", from), "").Want(200).Body),
+			`"skipped":0,"conflicts":0`)
+		s.Get("/kv/bb/k").Want(200)
+		s.Get("/kv/bb/gone").Want(404)
+		s.Get("/kv/bb/due").Want(404)
+	}
+}
+
+func TestAKeyWithoutHistoryIsNotCopiedIntoTheHistory(t *testing.T) {
+	t.Parallel()
+	l := apitest.NewLocalWithHistory(t, history.Limits{ShortLived: []string{"a/secret", "vault/"}})
+	s := apitest.Start(t, apitest.Config{}, l, nil)
+	before := putAll(s, "a/k=1", "a/secret=1")
+	for _, target := range []string{
+		copyFolder, copyFolder + "&dry_run", moveFolder + "&partial", "/copy?source=a/secret&destination=bb/k&move",
+	} {
+		require.Contains(t, s.Post(target, "").Want(400, "bad_request").String("error"), `"a/secret" keeps no history`)
+	}
+	require.Equal(t, before, l.Published())
+	s.Post("/copy?source=a/k&destination=bb/k", "").Want(200)
+	s.Post("/copy?source=a/&destination=vault/&move", "").Want(200)
+	requireKeys(t, s, `"bb/k":"1","vault/k":"1","vault/secret":"1"`)
 }
 
 func TestAnInvalidCopyChangesNothing(t *testing.T) {

@@ -18,6 +18,8 @@ type applyCommand struct {
 	options                                  client.ApplyOptions
 	yes, keysOnly, showStored, numberedLists bool
 	noVerify                                 bool
+	// copies is set if the items are stored keys, which can expire or end with a session.
+	copies bool
 	// omitted is as in kvsource.Keys.
 	omitted []string
 	pulledSource
@@ -260,8 +262,11 @@ func (a *applyCommand) report(cmd *cobra.Command, r client.ApplyResult) error {
 	case r.Conflicts > 0:
 		return fmt.Errorf("%s from the source; a new %s (one without --keep-after) overwrites the later changes",
 			differ, cmd.Name())
+	case r.Skipped > 0 && a.copies:
+		return fmt.Errorf("%s from the source; a new %s takes the current keys, unless a session holds them",
+			differ, cmd.Name())
 	case r.Skipped > 0:
-		return fmt.Errorf("%s from the source; start a new %s when the locks are released", differ, cmd.Name())
+		return fmt.Errorf("%s from the source; start a new apply when the locks are released", differ)
 	}
 	return nil
 }
@@ -290,7 +295,11 @@ func (a *applyCommand) describe(r client.ApplyResult, isPlan bool) string {
 		text += fmt.Sprintf("\nnot atomic: the changes take %d transactions, "+
 			"and readers can see the states between them", r.Transactions)
 	}
-	text += keysLine("keys that are locked, and are kept", r.SkippedKeys, r.Skipped)
+	skipped := "keys that are locked, and are kept"
+	if a.copies {
+		skipped = skippedHeading
+	}
+	text += keysLine(skipped, r.SkippedKeys, r.Skipped)
 	text += conflictLines(r.ConflictKeys, r.Conflicts)
 	text += keysLine("keys that are not in the source, and stay without --prune", r.ExtraKeys, r.Extra)
 	omitted := "names that are omitted, because they have no value"

@@ -58,6 +58,7 @@ func kvMove(f *kvFlags) *cobra.Command {
 
 // define adds what the two commands share.
 func (c *copyCommand) define(cmd *cobra.Command) *cobra.Command {
+	c.copies = true
 	cmd.Args = args(2, 2)
 	cmd.ValidArgsFunction = func(cmd *cobra.Command, _ []string, typed string) ([]string, cobra.ShellCompDirective) {
 		return completeKeys(c.kvFlags)(cmd, nil, typed) // both arguments are keys

@@ -17,6 +17,9 @@ import (
 
 const keepAfterHelp = "keep the writes after this point, as when you repeat an interrupted command"
 
+// skippedHeading is for the commands that write stored records again.
+const skippedHeading = "keys that are locked, ephemeral or expired, and are skipped"
+
 // mayHaveWritten reports whether a command was interrupted, and not refused.
 func mayHaveWritten(err error) bool {
 	failed, ok := errors.AsType[*client.Error](err)
@@ -63,7 +66,7 @@ func rollbackJSON(cmd *cobra.Command, r client.RollbackResult) map[string]any {
 // rollbackNotes returns the lines that follow the written keys of an undo or a rollback.
 func rollbackNotes(r client.RollbackResult, isPlan bool) string {
 	text := conflictLines(r.ConflictKeys, r.Conflicts)
-	text += keysLine("keys that are locked, ephemeral or expired, and are skipped", r.SkippedKeys, r.Skipped)
+	text += keysLine(skippedHeading, r.SkippedKeys, r.Skipped)
 	if isPlan && r.LastIndex > 0 && !r.Repeated {
 		text += fmt.Sprintf("\nthis includes keys that you have already written back, at index %d", r.LastIndex)
 	}
