@@ -49,8 +49,7 @@ type ApplyOptions struct {
 
 	// The other fields let several calls with one From apply more items than one may have.
 
-	// After and Until, if not empty, limit the call to the keys above After and up to Until.
-	After, Until []byte
+	KeyRange
 	// Change names the change that the call continues. Unless that is an unfinished change of the
 	// caller, a new one begins.
 	Change uint64
@@ -84,29 +83,23 @@ func (k *KV) Apply(
 		if err := j.continueOwn(o.Change); err != nil {
 			return err
 		}
-		var a applier
 		err = j.plan(commitOptions{from: from, allOrNothing: !o.Partial, more: o.More}, func(p *planner) error {
-			states := comparison{storedKeys{from, o.Prefix}, itemSet(o.Items)}
-			a = applier{ApplyOptions: o, plan: p, now: k.node.ClusterTime(), states: states}
-			a.preview.visit = visit
+			a := applier{ApplyOptions: o, plan: p, now: k.node.ClusterTime(), preview: preview{visit: visit}}
 			return a.run()
 		})
-		if err != nil {
-			return err
-		}
-		result = j.applied(from, a.extra)
-		return nil
+		result = j.applied(from)
+		return err
 	})
 	return result, err
 }
 
 // applied returns the result of an apply or a copy.
-func (j *rewriteJob) applied(from request.View, extra leftKeys) wire.Applied {
+func (j *rewriteJob) applied(from request.View) wire.Applied {
 	r := &j.report
 	return wire.Applied{
 		From: from.Index(), Written: r.changes(), Transactions: r.chunks,
 		Created: r.created, Updated: r.updated, Deleted: r.deleted, Unchanged: r.unchanged, Withheld: r.withheld,
-		Extra: extra.count, ExtraKeys: extra.names,
+		Extra: r.extra.count, ExtraKeys: r.extra.names,
 		Skipped: r.skipped.count, SkippedKeys: r.skipped.names,
 		Conflicts: r.conflicts, ConflictKeys: r.namedConflicts.list,
 		Keys: r.named.list, Author: j.caller.Author(),
@@ -142,9 +135,25 @@ func (o *ApplyOptions) check() error {
 	return nil
 }
 
-// isBeyond reports whether a key follows the range of the call.
-func (o *ApplyOptions) isBeyond(key []byte) bool {
-	return len(o.Until) > 0 && bytes.Compare(key, o.Until) > 0
+// KeyRange limits a call to the keys above After and up to Until; empty = no limit.
+type KeyRange struct{ After, Until []byte }
+
+func (r KeyRange) isBeyond(key []byte) bool {
+	return len(r.Until) > 0 && bytes.Compare(key, r.Until) > 0
+}
+
+// each is comparison.each for the range.
+func (r KeyRange) each(ctx context.Context, c comparison, visit func(key []byte, untouched bool) error) error {
+	err := c.each(ctx, r.After, func(key []byte, untouched bool) error {
+		if r.isBeyond(key) {
+			return ErrStop
+		}
+		return visit(key, untouched)
+	})
+	if errors.Is(err, ErrStop) {
+		return nil
+	}
+	return err
 }
 
 // itemSet is the keySet of the items of an apply.
@@ -171,8 +180,6 @@ func (s itemSet) get(key []byte) (item *record.KV, _ error) {
 type applier struct {
 	ApplyOptions
 	plan    *planner
-	states  comparison
-	extra   leftKeys
 	now     int64 // cluster time
 	preview preview
 }
@@ -193,35 +200,16 @@ func (p *preview) add(dryRun bool, d Difference, size int) error {
 }
 
 func (a *applier) run() error {
-	if err := a.each(a.states, a.applyKey); err != nil {
+	states := comparison{storedKeys{a.plan.commit.from, a.Prefix}, itemSet(a.Items)}
+	if err := a.each(a.plan.ctx, states, a.applyKey); err != nil {
 		return err
 	}
-	return a.findLateChanges()
-}
-
-// each is comparison.each for the range of the call.
-func (a *applier) each(c comparison, visit func(key []byte, untouched bool) error) error {
-	err := c.each(a.plan.ctx, a.After, func(key []byte, untouched bool) error {
-		if a.isBeyond(key) {
-			return ErrStop
-		}
-		return visit(key, untouched)
-	})
-	if errors.Is(err, ErrStop) {
-		return nil
-	}
-	return err
-}
-
-// manages reports whether the apply determines the state of a key with the prefix.
-func (a *applier) manages(key []byte) bool {
-	_, isItem := a.Items[string(key)]
-	return isItem || a.Prune
+	return a.plan.findLateChanges(a.Prefix, a.KeyRange, a.Prune, a.readItem)
 }
 
 // readItem compares a key of a view with its item, and adds the item's flags and deadline.
 func (a *applier) readItem(v request.View, key []byte) (Difference, error) {
-	d, err := comparison{storedKeys{v, a.Prefix}, a.states.after}.read(key)
+	d, err := comparison{storedKeys{v, a.Prefix}, itemSet(a.Items)}.read(key)
 	if err != nil || d.After == nil {
 		return d, err
 	}
@@ -244,8 +232,8 @@ func (a *applier) readItem(v request.View, key []byte) (Difference, error) {
 }
 
 func (a *applier) applyKey(key []byte, _ bool) error {
-	if !a.manages(key) {
-		a.extra.add(key)
+	if _, isItem := a.Items[string(key)]; !isItem && !a.Prune {
+		a.plan.report.extra.add(key)
 		return nil
 	}
 	d, err := a.readItem(a.plan.commit.from, key)
@@ -264,35 +252,33 @@ func (a *applier) applyKey(key []byte, _ bool) error {
 // findLateChanges counts the keys that were as wanted in the compared state, and are not now. They
 // need no write, so no condition can fail for them. A change after this search has the same effect
 // as one after the apply.
-func (a *applier) findLateChanges() error {
-	v, err := a.plan.writer.View()
+//
+// name is a folder or a key. read compares a key of a view with what is wanted. A key that is not
+// wanted matters only with prunes.
+func (p *planner) findLateChanges(
+	name []byte, within KeyRange, prunes bool, read func(request.View, []byte) (Difference, error),
+) error {
+	newest, err := p.writer.View()
 	if err != nil {
 		return err
 	}
-	defer v.Close()
-	newest := storedKeys{v, a.Prefix}
-	return a.each(comparison{a.states.before, newest}, func(key []byte, untouched bool) error {
-		if untouched || !a.manages(key) {
+	defer newest.Close()
+	states := comparison{keysAt(p.commit.from, name), keysAt(newest, name)}
+	return within.each(p.ctx, states, func(key []byte, untouched bool) error {
+		if untouched {
 			return nil
 		}
-		return a.plan.addLateChange(v, key, a.readItem)
+		then, err := read(p.commit.from, key)
+		if err != nil || (then.After == nil && !prunes) || !Satisfies(then.Before, then.After) {
+			return err
+		}
+		now, err := read(newest, key)
+		if err != nil || Satisfies(now.Before, now.After) {
+			return err
+		}
+		if then.Before != nil {
+			p.report.unchanged--
+		}
+		return p.report.addConflict(p.ctx, newest, Difference{Key: key, Before: then.Before, After: now.Before}, "")
 	})
-}
-
-// addLateChange is findLateChanges for one key. read compares it with what is wanted.
-func (p *planner) addLateChange(
-	newest request.View, key []byte, read func(request.View, []byte) (Difference, error),
-) error {
-	then, err := read(p.commit.from, key)
-	if err != nil || !Satisfies(then.Before, then.After) {
-		return err
-	}
-	now, err := read(newest, key)
-	if err != nil || Satisfies(now.Before, now.After) {
-		return err
-	}
-	if then.Before != nil {
-		p.report.unchanged--
-	}
-	return p.report.addConflict(p.ctx, newest, Difference{Key: key, Before: then.Before, After: now.Before}, "")
 }

@@ -52,12 +52,10 @@ func (k *KV) Copy(
 		if err := o.checkSource(j.ctx, from, k.node.History().IsShortLived); err != nil {
 			return err
 		}
-		var last copier
 		err = j.plan(commitOptions{from: from, allOrNothing: !o.Partial, moves: o.Move}, func(p *planner) error {
-			last = copier{CopyOptions: o, planner: p, preview: preview{visit: visit}}
-			return last.run()
+			return (&copier{CopyOptions: o, planner: p, preview: preview{visit: visit}}).run()
 		})
-		result = j.applied(from, last.extra)
+		result = j.applied(from)
 		return err
 	})
 	return result, err
@@ -121,6 +119,14 @@ func onPlace(name []byte, write bool) permission.Permission {
 	return permission.OnNamed(acl.Keys, level).For(name)
 }
 
+// keysAt returns the keys of a folder, or one key.
+func keysAt(v request.View, name []byte) keySet {
+	if isFolder(name) {
+		return storedKeys{v, name}
+	}
+	return place{v, name, name}
+}
+
 // place is the keySet of a folder or of one key. It presents the name stored as shown.
 type place struct {
 	view          request.View
@@ -158,44 +164,23 @@ type copier struct {
 	CopyOptions
 	*planner
 	preview preview
-	extra   leftKeys
 }
 
 func (c *copier) run() error {
 	from := c.commit.from
-	destination := place{from, c.Destination, c.Destination}
-	err := comparison{destination, c.copies(from)}.each(c.ctx, nil, func(key []byte, _ bool) error {
-		return c.copyKey(key)
-	})
-	if err != nil {
+	states := comparison{keysAt(from, c.Destination), c.copies(from)}
+	switch err := states.each(c.ctx, nil, c.copyKey); {
+	case err != nil:
 		return err
+	case c.Move: // it writes each key, so only a new one can escape it
+		return c.findLateChanges(c.Source, KeyRange{}, true, readDeletion)
 	}
-	// As in applier.findLateChanges. A move writes each key, so only a new one can escape it.
-	then, read := destination, c.readCopy
-	if c.Move {
-		then, read = place{from, c.Source, c.Source}, readDeletion
-	}
-	newest, err := c.writer.View()
-	if err != nil {
-		return err
-	}
-	defer newest.Close()
-	return comparison{then, place{newest, then.stored, then.shown}}.each(c.ctx, nil,
-		func(key []byte, untouched bool) error {
-			if untouched {
-				return nil
-			}
-			return c.addLateChange(newest, key, read)
-		})
+	return c.findLateChanges(c.Destination, KeyRange{}, c.Prune, c.readCopy)
 }
 
-// readCopy compares a key of a view with its original. Both records are nil for a key that stays.
+// readCopy compares a key of a view with its original.
 func (c *copier) readCopy(v request.View, key []byte) (Difference, error) {
-	d, err := comparison{storedKeys{view: v}, c.copies(c.commit.from)}.read(key)
-	if d.After == nil && !c.Prune {
-		d.Before = nil
-	}
-	return d, err
+	return comparison{storedKeys{view: v}, c.copies(c.commit.from)}.read(key)
 }
 
 func readDeletion(v request.View, key []byte) (Difference, error) {
@@ -203,14 +188,14 @@ func readDeletion(v request.View, key []byte) (Difference, error) {
 	return Difference{Key: key, Before: stored}, err
 }
 
-func (c *copier) copyKey(key []byte) error {
+func (c *copier) copyKey(key []byte, _ bool) error {
 	d, err := c.readCopy(c.commit.from, key)
 	if err != nil {
 		return err
 	}
 	if d.After == nil && !c.Prune {
 		if !c.Move {
-			c.extra.add(key)
+			c.report.extra.add(key)
 		}
 		return nil
 	}

@@ -27,7 +27,7 @@ type report struct {
 	newest request.View
 
 	chunks, created, updated, deleted, unchanged, withheld, conflicts uint64
-	skipped                                                           leftKeys
+	skipped, extra                                                    leftKeys
 	// named has keys that are written, or would be without dryRun and allOrNothing.
 	named, namedConflicts namedKeys
 	// earlierNamed has the places in named of the keys that an earlier attempt has written.
