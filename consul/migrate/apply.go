@@ -113,7 +113,7 @@ func (c *copier) decide(it *item, now *client.Entry) (*client.Op, error) {
 		// An attempt with an unknown outcome may have written the key, so it counts as copied.
 		own := it.tried || (it.last != nil && it.last.Own && untouched)
 		if it.tried {
-			c.report.Keys++
+			c.countWrite(it)
 		} else {
 			c.report.Unchanged++
 		}
@@ -124,6 +124,7 @@ func (c *copier) decide(it *item, now *client.Entry) (*client.Op, error) {
 	overwrite := c.o.OnConflict == client.Overwrite || (c.o.OnConflict == "" && firstPass)
 	switch {
 	case untouched || overwrite:
+		it.overwrites = !untouched && now != nil
 		op := client.OpSet(it.key, it.entry.Value).WithFlags(it.entry.Flags).WithCAS(index)
 		return &op, nil
 	case c.o.OnConflict == client.FailOnConflict:
@@ -182,6 +183,10 @@ func (c *copier) commit(ctx context.Context, items []*item, ops []client.Op) err
 			it.tried = true
 		}
 		result, err := c.to.Txn().Then(ops...).Commit(ctx, client.Message(c.o.Message))
+		c.report.Change = 0
+		if c.report.Before == 0 { // even a failed attempt may have written
+			c.report.Before, c.report.Change = c.index, result.Index
+		}
 		if errors.Is(err, client.ErrBadRequest) || errors.Is(err, client.ErrTooLarge) {
 			if half := len(ops) / 2; half > 0 {
 				return errors.Join(c.commit(ctx, items[:half], ops[:half]), c.commit(ctx, items[half:], ops[half:]))
@@ -200,10 +205,17 @@ func (c *copier) commit(ctx context.Context, items []*item, ops []client.Op) err
 			c.report.Deleted++
 			continue
 		}
-		c.report.Keys++
+		c.countWrite(it)
 		it.finish(index, true)
 	}
 	return nil
+}
+
+func (c *copier) countWrite(it *item) {
+	c.report.Keys++
+	if it.overwrites {
+		c.report.Overwritten.add(it.key, "")
+	}
 }
 
 func (c *copier) refuse(it *item, err error) error {
@@ -235,6 +247,7 @@ func (c *copier) current(ctx context.Context, items []*item) (map[string]*client
 		if err != nil {
 			return nil, err
 		}
+		c.index = page.Meta.Index
 		for j := range page.Entries {
 			e := &page.Entries[j]
 			for i < len(items) && items[i].key < e.Key {

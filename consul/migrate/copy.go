@@ -97,6 +97,7 @@ type copier struct {
 	bytes int // of the values in the batch
 	done  uint64
 	all   uint64
+	index uint64 // the index of the newest read from Konsul
 }
 
 // item is a key that Consul has, or that the last pass copied, or both.
@@ -107,6 +108,8 @@ type item struct {
 	record *copied // for the next pass
 	ready  bool    // there is nothing left to do
 	tried  bool    // this pass has tried to write it
+	// overwrites means that its write replaces a value that no earlier pass has copied.
+	overwrites bool
 	// mayExist means that Consul does not list the key, but cannot confirm its deletion.
 	mayExist bool
 }

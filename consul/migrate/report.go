@@ -10,6 +10,12 @@ type Report struct {
 	Keys      uint64 `json:"kv"`
 	Unchanged uint64 `json:"unchanged"`
 	Deleted   uint64 `json:"deleted"`
+	// Overwritten are those of Keys that had a value which no earlier pass had copied.
+	Overwritten Named `json:"overwritten"`
+	// Before is an index from before the first write of keys; 0 = none was tried.
+	Before uint64 `json:"before,omitempty"`
+	// Change is the index of the transaction that has written the keys; 0 = none or several.
+	Change uint64 `json:"-"`
 	// Skipped existed with another value, and were not to be overwritten.
 	Skipped uint64 `json:"skipped"`
 	// Gone keys were copied by an earlier pass and have been deleted in Consul since, but not here.

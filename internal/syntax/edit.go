@@ -19,7 +19,7 @@ var otherFormats = []string{
 // springKey is the name of the keys in which Spring keeps its YAML.
 const springKey = "data"
 
-// Edit is a change of a value by a person. Old is empty for a new key.
+// Edit is a change of a value in an editor. Old is empty for a new key.
 type Edit struct {
 	Key      string
 	Old, New []byte

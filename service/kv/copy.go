@@ -226,7 +226,7 @@ func (c *copier) copyKey(key []byte, _ bool) error {
 	return cmp.Or(c.preview.add(c.DryRun, original, original.size()), c.addMove(d, ttl, original))
 }
 
-// hasExpiredSince reports whether the TTL of an original has ended, and nobody has renewed it.
+// hasExpiredSince reports whether the TTL of an original has ended without a renewal.
 func (c *copier) hasExpiredSince(original Difference) (bool, error) {
 	isDue := func(kv *record.KV) bool { return kv.GetDeadline() != 0 && kv.Deadline <= c.node.ClusterTime() }
 	if !isDue(original.Before) {

@@ -20,7 +20,7 @@ func (p *planner) addMove(copied Difference, ttl time.Duration, original Differe
 	if err := cmp.Or(p.add(copied, ttl), p.add(original, 0)); err != nil {
 		return err
 	}
-	p.chunk[len(p.chunk)-1].replaced = Version{} // the value lives on, so nobody's work is replaced
+	p.chunk[len(p.chunk)-1].replaced = Version{} // the value lives on, so no change is replaced
 	return nil
 }
 

@@ -6,9 +6,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"maps"
 	"os"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -43,6 +41,9 @@ func addConsulImport(cmd *cobra.Command, f *kvFlags, o *client.ImportOptions) {
 		"  CONSUL_CLIENT_CERT, CONSUL_CLIENT_KEY, CONSUL_TLS_SERVER_NAME\n\n" +
 		"The report begins with what needs action. It lists the data that is not\n" +
 		"copied, such as locks, sessions, intentions and prepared queries.\n\n" +
+		"A first import without --on-conflict asks on a terminal if it would overwrite\n" +
+		"keys. The report ends with the command that reverts the keys: an undo, or a\n" +
+		"rollback if they took several transactions. After it, delete the --state file.\n\n" +
 		"If an entry cannot be copied, the import names it, continues, and exits with\n" +
 		"status 1. Examples are a value above 512 KiB, a key that is not UTF-8, and a\n" +
 		"service with a slash in its name. An earlier copy stays, even with --delete. A\n" +
@@ -146,7 +147,6 @@ func (i *consulImport) run(cmd *cobra.Command, f *kvFlags, o migrate.Options) er
 	if err != nil {
 		return err
 	}
-	defer interruptible(cmd)() // the current transaction completes
 	return f.stream(cmd, "import from "+from.Address.Host, func(c *client.Client) error {
 		line := newProgressLine(cmd.ErrOrStderr())
 		o.Delete = i.delete
@@ -156,6 +156,14 @@ func (i *consulImport) run(cmd *cobra.Command, f *kvFlags, o migrate.Options) er
 			return err
 		}
 		o.Catalog = catalog
+		if i.mayAsk(cmd, o) {
+			o.Progress = func(done, all uint64) { line.show("comparing: %d of %d keys", done, all) }
+			err := confirmCopy(cmd, from, c, o, line)
+			if err != nil {
+				return err
+			}
+		}
+		defer interruptible(cmd)() // the current transaction completes
 		o.Progress = func(done, all uint64) { line.show("copying: %d of %d keys", done, all) }
 		report, err := i.copy(cmd, from, c, o)
 		line.clear()
@@ -169,9 +177,39 @@ func (i *consulImport) run(cmd *cobra.Command, f *kvFlags, o migrate.Options) er
 		}
 		if err == nil && report.Keys+report.Unchanged+report.Skipped == 0 {
 			hintPattern(cmd, o.Prefix)
+			// With a state file, the import follows a prefix that may be empty for a while.
+			if o.Prefix != "" && i.state == "" && handled == 0 && !report.Filtered {
+				return usage(cmd, "no key in Consul begins with --prefix %q", o.Prefix)
+			}
 		}
-		return errors.Join(err, i.printReport(cmd, f, report, o.DryRun))
+		return errors.Join(err, printCopy(cmd, f, report, o))
 	})
+}
+
+// mayAsk reports whether the import would overwrite keys by default, and can ask first. With an
+// existing state file it keeps them, so a loop of imports never waits for an answer after its
+// first pass.
+func (i *consulImport) mayAsk(cmd *cobra.Command, o migrate.Options) bool {
+	_, err := os.Stat(i.state)
+	yes, _ := cmd.Flags().GetBool("yes")
+	return errors.Is(err, fs.ErrNotExist) && o.OnConflict == "" && !o.DryRun && !yes && interactive(cmd)
+}
+
+// confirmCopy compares the keys, and asks if some would be overwritten.
+func confirmCopy(
+	cmd *cobra.Command, from *migrate.Source, to *client.Client, o migrate.Options, line *progressLine,
+) error {
+	o.DryRun, o.WithACL, o.Catalog = true, false, nil
+	plan, err := migrate.Copy(cmd.Context(), from, to, o)
+	line.clear()
+	if err != nil || plan.Overwritten.Count == 0 {
+		return err
+	}
+	var text strings.Builder
+	describeOverwritten(&text, plan.Overwritten)
+	describeCounts(&text, plan, true)
+	fmt.Fprint(cmd.ErrOrStderr(), text.String())
+	return Confirm(cmd, cmd.ErrOrStderr())
 }
 
 // catalog returns the target for services.
@@ -229,136 +267,4 @@ func (i *consulImport) aboutState(err error) error {
 		return fmt.Errorf("--state %s: %w", i.state, err)
 	}
 	return err
-}
-
-// printReport prints the report. Keys and services that cannot be read or copied are an error.
-func (i *consulImport) printReport(cmd *cobra.Command, f *kvFlags, r migrate.Report, dry bool) error {
-	var err error
-	if f.json {
-		err = printJSON(cmd.OutOrStdout(), r)
-	} else {
-		_, err = io.WriteString(cmd.OutOrStdout(), describeCopy(r, dry))
-	}
-	if err == nil && r.Filtered {
-		err = errors.New("the copy is incomplete, because Consul omitted entries that the token may not read; " +
-			"give a token that may read everything, or copy only some keys with --prefix")
-	}
-	if err == nil && r.Refused.Count > 0 {
-		err = fmt.Errorf("%s cannot be copied; the report says which", plural(r.Refused.Count, "entry", "entries"))
-	}
-	return err
-}
-
-// describeCopy returns the report. It begins with what needs action, the most urgent first. The
-// numbers follow, and then the lists that need no action.
-func describeCopy(r migrate.Report, dry bool) string {
-	var text strings.Builder
-	if r.Filtered {
-		text.WriteString("the copy is incomplete: Consul's token may not read everything\n")
-	}
-	describeNamed(&text, "cannot be copied", r.Refused)
-	describeGone(&text, r)
-	describeNamed(&text, "changed here and in Consul since the last import, "+
-		"and left as they are here (--on-conflict overwrite takes Consul's values)", r.Kept)
-	describeNamed(&text, "to check in the ACLs", r.Differences)
-	describeLeftBehind(&text, r.LeftBehind)
-	describeNamed(&text, "not checked, so more may be left behind", r.Unknown)
-	describeNamed(&text, "locked in Consul (locks are not copied)", r.Locked)
-	describeCounts(&text, r, dry)
-	describeNamed(&text, "in Consul and not copied, because they have a host agent here", r.Moved)
-	if r.Ignored.Count > 0 {
-		fmt.Fprintf(&text, "no action needed: %s no effect (see --json)\n",
-			plural(r.Ignored.Count, "ACL rule has", "ACL rules have"))
-	}
-	return text.String()
-}
-
-func describeNamed(text *strings.Builder, heading string, list migrate.Named) {
-	if list.Count == 0 {
-		return
-	}
-	fmt.Fprintf(text, "%d %s:\n", list.Count, heading)
-	for _, key := range list.Keys {
-		line := "  " + readable([]byte(key.Key))
-		if key.Reason != "" {
-			line += ": " + key.Reason
-		}
-		text.WriteString(line + "\n")
-	}
-	if more := list.Count - uint64(len(list.Keys)); more > 0 {
-		fmt.Fprintf(text, "  and %d more\n", more)
-	}
-}
-
-func describeGone(text *strings.Builder, r migrate.Report) {
-	var parts []string
-	add := func(n uint64, one, many string) {
-		if n > 0 {
-			parts = append(parts, plural(n, one, many))
-		}
-	}
-	add(r.Tokens.Gone, "valid token", "valid tokens")
-	add(r.Policies.Gone, "policy", "policies")
-	add(r.Gone, "key", "keys")
-	add(r.Services.Gone, "service instance", "service instances")
-	add(r.Nodes.Gone, "node", "nodes")
-	if len(parts) > 0 {
-		fmt.Fprintf(text, "deleted in Consul but still here (see --delete): %s\n", strings.Join(parts, ", "))
-	}
-}
-
-func describeCounts(text *strings.Builder, r migrate.Report, dry bool) {
-	would := map[bool]string{true: "would have "}[dry]
-	fmt.Fprintf(text, "%scopied %s, %s unchanged",
-		would, plural(r.Keys, "key", "keys"), plural(r.Unchanged, "is", "are"))
-	if r.Deleted > 0 {
-		fmt.Fprintf(text, ", %sdeleted %d", would, r.Deleted)
-	}
-	if r.Skipped > 0 {
-		fmt.Fprintf(text, ", %s skipped", plural(r.Skipped, "that exists is", "that exist are"))
-	}
-	text.WriteByte('\n')
-	catalogWords.describe(text, would, "service instance", "service instances", r.Services)
-	catalogWords.describe(text, would, "node", "nodes", r.Nodes)
-	aclWords.describe(text, would, "policy", "policies", r.Policies)
-	aclWords.describe(text, would, "token", "tokens", r.Tokens)
-}
-
-// countWords are the words for the fields of migrate.Counts.
-type countWords struct{ copied, deleted string }
-
-var (
-	catalogWords = countWords{"registered", "deregistered"}
-	aclWords     = countWords{"copied", "deleted"}
-)
-
-func (w countWords) describe(text *strings.Builder, would, one, many string, n migrate.Counts) {
-	if n == (migrate.Counts{}) {
-		return
-	}
-	fmt.Fprintf(text, "%s%s %s, %s unchanged",
-		would, w.copied, plural(n.Copied, one, many), plural(n.Unchanged, "is", "are"))
-	if n.Deleted > 0 {
-		fmt.Fprintf(text, ", %s%s %d", would, w.deleted, n.Deleted)
-	}
-	text.WriteByte('\n')
-}
-
-// describeLeftBehind writes one line for each kind, so that a thousand sidecars hide nothing else.
-func describeLeftBehind(text *strings.Builder, all map[string]migrate.Named) {
-	const maxNames = 10
-	if len(all) > 0 {
-		text.WriteString("left behind in Consul:\n")
-	}
-	for _, kind := range slices.Sorted(maps.Keys(all)) {
-		list := all[kind]
-		var names []string
-		for _, key := range list.Keys[:min(len(list.Keys), maxNames)] {
-			names = append(names, readable([]byte(key.Key)))
-		}
-		if list.Count > maxNames {
-			names = append(names, fmt.Sprintf("and %d more (see --json)", list.Count-maxNames))
-		}
-		fmt.Fprintf(text, "  %s: %s\n", kind, strings.Join(names, ", "))
-	}
 }

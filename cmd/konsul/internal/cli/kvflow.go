@@ -12,7 +12,7 @@ type writeFlow[R any] struct {
 	// name begins the errors, such as "kv apply".
 	name        string
 	dryRun, yes bool
-	// alwaysPlans makes the plan even if nobody is asked.
+	// alwaysPlans makes the plan even if the command does not ask.
 	alwaysPlans bool
 
 	// send calls the node. An interrupt ends the command's context meanwhile.

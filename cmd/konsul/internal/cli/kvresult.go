@@ -183,7 +183,7 @@ func addUndo(cmd *cobra.Command, doc map[string]any, changes []uint64, last uint
 	}
 }
 
-// doneWithUndo is like done. Without --json it prints the way back to standard error.
+// doneWithUndo is like done. Without --json it prints the undo command to standard error.
 func (f *kvFlags) doneWithUndo(cmd *cobra.Command, doc map[string]any, text string) error {
 	err := f.done(cmd, doc, text)
 	switch {
