@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/neogan74/konsul/client"
@@ -12,11 +14,12 @@ import (
 	"github.com/neogan74/konsul/internal/snapshot"
 )
 
-// restorePreview describes a backup beside the cluster whose data it would replace.
+// restorePreview describes a backup beside the cluster whose data it would replace. Cluster and
+// SameCluster are nil if the token may not read the cluster's status, which a restore does not need.
 type restorePreview struct {
 	Backup      client.BackupInfo `json:"backup"`
-	Cluster     replacedCluster   `json:"cluster"`
-	SameCluster bool              `json:"same_cluster"`
+	Cluster     *replacedCluster  `json:"cluster,omitzero"`
+	SameCluster *bool             `json:"same_cluster,omitzero"`
 }
 
 type replacedCluster struct {
@@ -28,6 +31,10 @@ type replacedCluster struct {
 
 func (r *clusterRestore) dryRun(o client.RestoreOptions) error {
 	p, err := r.preview(o)
+	if lacksDryRun(err) && strings.Contains(Reason(err), "dry_run") {
+		return errors.New("a node of this earlier version cannot describe a backup; " +
+			"name a file on this machine, with --key-file if it is encrypted")
+	}
 	if err != nil {
 		return err
 	}
@@ -55,6 +62,10 @@ func (r *clusterRestore) confirm(o client.RestoreOptions) error {
 	}
 	if err != nil {
 		return err
+	}
+	if o.WithACL {
+		fmt.Fprintln(out, "The backup's tokens and policies replace the cluster's. Your token can become invalid,\n"+
+			"and you then need one of the backup, also to take the restore back.")
 	}
 	fmt.Fprint(out, r.effects(), gentlerWays)
 	return Confirm(r.cmd, out)
@@ -87,6 +98,9 @@ func (r *clusterRestore) preview(o client.RestoreOptions) (restorePreview, error
 	ctx, cancel := context.WithTimeout(r.cmd.Context(), r.f.timeout)
 	defer cancel()
 	s, err := r.c.Cluster().Status(ctx)
+	if errors.Is(err, client.ErrForbidden) {
+		return restorePreview{Backup: b}, nil
+	}
 	if err != nil {
 		return restorePreview{}, err
 	}
@@ -94,10 +108,10 @@ func (r *clusterRestore) preview(o client.RestoreOptions) (restorePreview, error
 	if err != nil {
 		return restorePreview{}, err
 	}
-	cluster := replacedCluster{
+	cluster := &replacedCluster{
 		ClusterID: s.ClusterID, Nodes: len(s.Peers), Keys: h.Persistence.NumKeys, Services: h.Persistence.NumServices,
 	}
-	return restorePreview{Backup: b, Cluster: cluster, SameCluster: b.ClusterID == s.ClusterID}, nil
+	return restorePreview{Backup: b, Cluster: cluster, SameCluster: new(b.ClusterID == s.ClusterID)}, nil
 }
 
 // describeBackup describes the state that the files lead to. It asks the node only about files
@@ -113,20 +127,25 @@ func (r *clusterRestore) describeBackup(o client.RestoreOptions) (client.BackupI
 
 func (p restorePreview) print(out io.Writer, now time.Time) error {
 	b, c := p.Backup, p.Cluster
-	origin := "ANOTHER CLUSTER"
-	if p.SameCluster {
-		origin = "this cluster"
+	nodes, origin := "unknown", "perhaps ANOTHER CLUSTER"
+	id, keys, services := "unknown without `cluster: read`", "unknown", "unknown"
+	if c != nil {
+		nodes, origin = strconv.Itoa(c.Nodes), "ANOTHER CLUSTER"
+		id, keys, services = c.ClusterID, number(c.Keys), number(c.Services)
+		if *p.SameCluster {
+			origin = "this cluster"
+		}
 	}
 	age := roundedAge(int64(now.Sub(b.CreatedAt).Seconds())) + " ago"
 	if b.CreatedAt.After(now.Add(time.Second)) {
 		age = "ahead of this machine's clock"
 	}
-	fmt.Fprintf(out, "The restore replaces all data of the cluster (nodes: %d) by that of the backup:\n", c.Nodes)
+	fmt.Fprintf(out, "The restore replaces all data of the cluster (nodes: %s) by that of the backup:\n", nodes)
 	return table(out, [][]string{
 		{"", "CLUSTER", "BACKUP"},
-		{"cluster", c.ClusterID, fmt.Sprintf("%s (%s)", readable([]byte(b.ClusterID)), origin)},
+		{"cluster", id, fmt.Sprintf("%s (%s)", readable([]byte(b.ClusterID)), origin)},
 		{"time", "now", fmt.Sprintf("%s (%s)", b.CreatedAt.UTC().Format(time.RFC3339), age)},
-		{"keys", number(c.Keys), number(b.Keys)},
-		{"services", number(c.Services), number(b.Services)},
+		{"keys", keys, number(b.Keys)},
+		{"services", services, number(b.Services)},
 	})
 }

@@ -217,6 +217,9 @@ func (f *kvFlags) restored(cmd *cobra.Command, r client.RestoreResult) error {
 		fmt.Fprintf(cmd.OutOrStdout(),
 			"The backup's tokens (%d) and policies (%d) replace the cluster's. Other tokens are invalid now.\n",
 			acl.Tokens, acl.Policies)
+		if acl.Tokens == 0 {
+			fmt.Fprintln(cmd.OutOrStdout(), "If the nodes require tokens, create one with `konsul acl bootstrap`.")
+		}
 	case acl.Tokens+acl.Policies > 0:
 		fmt.Fprintf(cmd.OutOrStdout(), "The backup's tokens (%d) and policies (%d) were not restored; "+
 			"the cluster keeps its own. To replace them, repeat the command with --with-acl.\n",
