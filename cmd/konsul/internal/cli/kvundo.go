@@ -26,9 +26,9 @@ func kvUndo(f *kvFlags) *cobra.Command {
 			"writes share an index only because a program sent them at the same time.\n\n" +
 			"An undo never discards a later value. If one of the keys has changed since or\n" +
 			"is locked, the command names it, writes nothing and exits with 1. With\n" +
-			"--partial it writes the other keys. So does an undo of more than 1,024 keys or\n" +
-			"about 1 MiB, which needs several transactions. With --dry-run, a changed or\n" +
-			"locked key is named, but the command exits with 0.\n\n" +
+			"--partial it writes the other keys. So does a large undo that has already\n" +
+			"begun. With --dry-run, a changed or locked key is named, but the command exits\n" +
+			"with 0.\n\n" +
 			"With --merge, a text that was edited again loses only the lines of this change,\n" +
 			"as with git revert. The key is kept if the edits overlap, or if it has\n" +
 			"JSON or YAML and the result does not parse. The preview shows the\n" +
