@@ -40,6 +40,13 @@ func (r *Request) needsOwnMethod(failed *Error) bool {
 	return unknown && r.goesAsPost() && !r.spent.Load()
 }
 
+// IsUnknownToNode reports whether a node lacks the endpoint or a parameter of a request, as one of
+// an earlier version may. Its codes are also those of a missing object and of a bad value.
+func IsUnknownToNode(err error) bool {
+	e, ok := errors.AsType[*Error](err)
+	return ok && (strings.HasPrefix(e.Message, "no such endpoint") || strings.HasPrefix(e.Message, "unknown parameter"))
+}
+
 // proxyFor returns the proxy for the requests to address; nil if there is none, or it is unknown.
 func (c *Caller) proxyFor(address *url.URL) (proxy *url.URL, err error) {
 	transport := c.transport

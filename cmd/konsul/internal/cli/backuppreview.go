@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/neogan74/konsul/client"
@@ -15,7 +14,7 @@ import (
 )
 
 // restorePreview describes a backup beside the cluster whose data it would replace. Cluster and
-// SameCluster are nil if the token may not read the cluster's status, which a restore does not need.
+// SameCluster are nil if the token lacks cluster: read, which a restore does not need.
 type restorePreview struct {
 	Backup      client.BackupInfo `json:"backup"`
 	Cluster     *replacedCluster  `json:"cluster,omitzero"`
@@ -31,9 +30,9 @@ type replacedCluster struct {
 
 func (r *clusterRestore) dryRun(o client.RestoreOptions) error {
 	p, err := r.preview(o)
-	if lacksDryRun(err) && strings.Contains(Reason(err), "dry_run") {
-		return errors.New("a node of this earlier version cannot describe a backup; " +
-			"name a file on this machine, with --key-file if it is encrypted")
+	if lacksDryRun(err) {
+		return explainAs(err, "backup restore: "+Reason(err)+"; if the node is of an earlier version, it cannot "+
+			"describe a backup: name a file on this machine, with --key-file if it is encrypted")
 	}
 	if err != nil {
 		return err

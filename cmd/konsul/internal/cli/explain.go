@@ -39,7 +39,7 @@ func explainAs(err error, text string) error {
 	code := exitFailed
 	var apiErr *client.Error
 	switch {
-	case isUnknownToNode(err): // no key is missing, and the usage is right
+	case apicall.IsUnknownToNode(err): // no key is missing, and the usage is right
 	case client.IsNotFound(err):
 		code = exitNotFound
 	case errors.As(err, &apiErr) && (apiErr.Code == "bad_request" || apiErr.Code == "too_large"):
@@ -124,7 +124,7 @@ func advice(err error) string {
 		return clientenv.TLSAdvice(err, e.Address)
 	case errors.Is(err, client.ErrNotKonsul):
 		return ""
-	case isUnknownToNode(err):
+	case apicall.IsUnknownToNode(err):
 		return "the node may be older than this command: upgrade it, or name an upgraded one with --http-addr"
 	case hungUp(err) && client.IsUnknownOutcome(err):
 		return unknownOutcomeAdvice + unknownOutcomeHint(err)
@@ -173,13 +173,6 @@ func advice(err error) string {
 		return "`konsul acl token create` creates more tokens"
 	}
 	return ""
-}
-
-// isUnknownToNode reports whether a node lacks the endpoint or a parameter of a request. Only the
-// text shows that, because the codes are also those of a missing key and of a bad value.
-func isUnknownToNode(err error) bool {
-	e, ok := errors.AsType[*client.Error](err)
-	return ok && (strings.HasPrefix(e.Message, "no such endpoint") || strings.HasPrefix(e.Message, "unknown parameter"))
 }
 
 // proxyAdvice says what to do if a proxy may have caused e; "" otherwise, or if e is nil.
