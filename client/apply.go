@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/base64"
+	"encoding/json"
 	"errors"
 	"net/http"
 	"strconv"
@@ -85,22 +86,20 @@ func (c Changes) Apply(ctx context.Context, o ApplyOptions) (ApplyResult, error)
 		return ApplyResult{}, err
 	}
 	o.From = Point{Index: from}
-	var result ApplyResult
-	if pages := o.pages(); len(pages) == 1 {
-		result, err = c.applyPage(ctx, pages[0])
-	} else {
-		result, err = c.applyPages(ctx, o, pages)
+	result, err := c.applyPage(ctx, applyPage{ApplyOptions: o}) // a node of an earlier release takes no pages
+	if errors.Is(err, ErrTooLarge) {
+		result, err = c.applyPages(ctx, o)
 	}
 	result.From = from
 	return result, err
 }
 
 func (c Changes) applyPage(ctx context.Context, o applyPage) (ApplyResult, error) {
-	doc, err := o.document()
+	body, err := o.body()
 	if err != nil {
 		return ApplyResult{}, err
 	}
-	req := &request{Method: http.MethodPost, Path: "/apply", Document: doc}
+	req := &request{Method: http.MethodPost, Path: "/apply", ContentType: "application/json", Body: body}
 	req.asRewrite(o.Cluster, o.Message, o.DryRun)
 	req.set("prefix", o.Prefix)
 	req.set("prune", strconv.FormatBool(o.Prune))
@@ -148,7 +147,17 @@ func (c Changes) sendApply(ctx context.Context, req *request) (ApplyResult, erro
 	}, cmp.Or(extraErr, skippedErr, err)
 }
 
-func (o *ApplyOptions) document() (*wire.ApplyItems[textValue], error) {
+// body refuses what exceeds the bytes of a request, because a node may close the connection before
+// its refusal arrives. It does not encode items that cannot fit.
+func (o *ApplyOptions) body() ([]byte, error) {
+	tooLarge := &Error{Code: "too_large", Message: "the request is too large", Limit: wire.MaxApplyBytes, Op: -1}
+	size := 0
+	for key, value := range o.Items {
+		size += len(key) + len(value)
+	}
+	if len(o.Items) > wire.MaxApplyKeys || size > wire.MaxApplyBytes {
+		return nil, tooLarge
+	}
 	items, err := batchItems(o.Items)
 	if err != nil {
 		return nil, err
@@ -169,7 +178,11 @@ func (o *ApplyOptions) document() (*wire.ApplyItems[textValue], error) {
 	for key, ttl := range o.TTLs {
 		doc.TTLs[nameOf(key)] = wire.Duration(ttl)
 	}
-	return doc, nil
+	body, err := json.Marshal(doc)
+	if len(body) > wire.MaxApplyBytes {
+		return nil, tooLarge
+	}
+	return body, err
 }
 
 // entryAfter returns the entry that a key would get, which the node does not send back.

@@ -1,10 +1,8 @@
 package client
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"maps"
 	"slices"
@@ -16,13 +14,8 @@ import (
 // A node holds the body of an apply in memory, and so limits it. More items go in pages: requests
 // for consecutive ranges of keys, which compare with one state and write the parts of one change.
 
-// The bounds of the lists in the result of all pages. They are those of one response.
-const (
-	maxDifferences    = 2 * wire.MaxApplyKeys
-	maxLeftKeys       = 10
-	maxNamedKeys      = 1000
-	maxNamedPerAuthor = 100
-)
+// maxPageKeys keeps a page within a node's limit of JSON elements, of which an item has up to ten.
+const maxPageKeys = wire.MaxApplyKeys / 2
 
 // applyPage is one request of an apply.
 type applyPage struct {
@@ -38,17 +31,16 @@ type applyPage struct {
 func (o *ApplyOptions) pages() []applyPage {
 	var ends []string
 	var last string
-	var weight, size int
+	var count, size int
 	for _, key := range slices.Sorted(maps.Keys(o.Items)) {
-		w, s := o.measure(key)
-		if last != "" && (weight+w > wire.MaxApplyKeys || size+s > wire.MaxApplyBytes) {
+		// JSON takes up to six bytes for one, and Flags and TTLs repeat the key.
+		const framing = 160 // for punctuation, a number, a duration, and the fields of the body
+		most := 6*(3*len(key)+len(o.Items[key])) + framing
+		if last != "" && (count == maxPageKeys || size+most > wire.MaxApplyBytes) {
 			ends = append(ends, last)
-			weight, size = 0, 0
+			count, size = 0, 0
 		}
-		last, weight, size = key, weight+w, size+s
-	}
-	if len(ends) > 0 && o.fitsOneRequest() {
-		ends = nil
+		last, count, size = key, count+1, size+most
 	}
 	items, flags, ttls := splitAt(o.Items, ends), splitAt(o.Flags, ends), splitAt(o.TTLs, ends)
 	bounds := slices.Concat([]string{""}, ends, []string{""})
@@ -58,55 +50,6 @@ func (o *ApplyOptions) pages() []applyPage {
 		pages[i].Items, pages[i].Flags, pages[i].TTLs = items[i], flags[i], ttls[i]
 	}
 	return pages
-}
-
-// fitsOneRequest is exact, unlike measure, because a node of an earlier release takes no pages.
-func (o *ApplyOptions) fitsOneRequest() bool {
-	size := 0
-	for _, value := range o.Items {
-		size += len(value)
-	}
-	if len(o.Items) > wire.MaxApplyKeys || size > wire.MaxApplyBytes { // without encoding a huge body
-		return false
-	}
-	doc, errDoc := o.document()
-	body, errBody := json.Marshal(doc)
-	if errDoc != nil || errBody != nil || len(body) > wire.MaxApplyBytes {
-		return false
-	}
-	elements := -1 // a node does not count the document itself, and counts an empty object twice
-	if o.Flags != nil && len(o.Flags) == 0 {
-		elements++
-	}
-	for d := json.NewDecoder(bytes.NewReader(body)); ; {
-		token, err := d.Token()
-		if err != nil {
-			return elements <= wire.MaxJSONElements
-		}
-		if token != json.Delim('}') {
-			elements++
-		}
-	}
-}
-
-// measure returns for how many keys an item counts, and at least the bytes that it adds to a body.
-// A binary value counts twice, because its object brings the body nearer to the limit of elements.
-func (o *ApplyOptions) measure(key string) (weight, size int) {
-	const framing = 48 // for punctuation, a number or a duration, and the fields of the body
-	name, _ := json.Marshal(key)
-	value, _ := json.Marshal(textValue(o.Items[key]))
-	perName := max(len(name), (len(key)+2)/3*4) + framing // one binary key turns all into base64
-	weight, size = 1, perName+len(value)
-	if value[0] == '{' {
-		weight++
-	}
-	if _, ok := o.Flags[key]; ok {
-		size += perName
-	}
-	if _, ok := o.TTLs[key]; ok {
-		size += perName
-	}
-	return weight, size
 }
 
 // splitAt divides a map after each of the sorted keys in ends. The parts of a nil map are nil.
@@ -127,8 +70,9 @@ func splitAt[V any](all map[string]V, ends []string) []map[string]V {
 
 // applyPages makes a dry run of all pages first, so that an invalid item or a conflict in the last
 // one prevents the writes of the first.
-func (c Changes) applyPages(ctx context.Context, o ApplyOptions, pages []applyPage) (ApplyResult, error) {
+func (c Changes) applyPages(ctx context.Context, o ApplyOptions) (ApplyResult, error) {
 	var plan ApplyResult
+	pages := o.pages()
 	results := make([]ApplyResult, len(pages))
 	var differing []int
 	for i, page := range pages {
@@ -213,15 +157,16 @@ func (r *ApplyResult) add(page ApplyResult) {
 	r.Skipped += page.Skipped
 	r.Conflicts += page.Conflicts
 	r.Withheld += page.Withheld
-	r.ExtraKeys = appendUpTo(maxLeftKeys, r.ExtraKeys, page.ExtraKeys)
-	r.SkippedKeys = appendUpTo(maxLeftKeys, r.SkippedKeys, page.SkippedKeys)
-	r.ConflictKeys = appendUpTo(maxLeftKeys, r.ConflictKeys, page.ConflictKeys)
-	r.Differences = appendUpTo(maxDifferences, r.Differences, page.Differences)
+	r.ExtraKeys = appendUpTo(wire.MaxLeftKeys, r.ExtraKeys, page.ExtraKeys)
+	r.SkippedKeys = appendUpTo(wire.MaxLeftKeys, r.SkippedKeys, page.SkippedKeys)
+	r.ConflictKeys = appendUpTo(wire.MaxLeftKeys, r.ConflictKeys, page.ConflictKeys)
+	r.Differences = appendUpTo(wire.MaxPlanKeys, r.Differences, page.Differences)
 	perAuthor := map[string]int{}
-	r.Keys = appendUpTo(maxNamedKeys, nil, slices.DeleteFunc(slices.Concat(r.Keys, page.Keys), func(d Difference) bool {
+	named := slices.DeleteFunc(slices.Concat(r.Keys, page.Keys), func(d Difference) bool {
 		perAuthor[d.Author]++
-		return perAuthor[d.Author] > maxNamedPerAuthor
-	}))
+		return perAuthor[d.Author] > wire.MaxNamedPerAuthor
+	})
+	r.Keys = appendUpTo(wire.MaxNamedKeys, nil, named)
 }
 
 // appendUpTo never returns nil, so that an empty list is the same as in a response.

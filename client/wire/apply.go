@@ -6,8 +6,17 @@ const (
 	MaxApplyBytes = 8 << 20
 )
 
-// MaxJSONElements bounds the names and values in the JSON of any request.
-const MaxJSONElements = 64 << 10
+// The bounds of the lists in the result of a request that writes many keys.
+const (
+	// MaxPlanKeys bounds the differences of a dry run: all items, and as many removals.
+	MaxPlanKeys = 2 * MaxApplyKeys
+	// MaxLeftKeys is how many keys a result names of each kind that is not written.
+	MaxLeftKeys = 10
+	// MaxNamedKeys bounds the keys that a result names. Each author of replaced writes gets only
+	// some of them, so that one key of a colleague appears among thousands of a pipeline.
+	MaxNamedKeys      = 1000
+	MaxNamedPerAuthor = 100
+)
 
 // ApplyItems is the body of POST /apply. Flags and TTLs have the names of Items, and
 // client.ApplyOptions describes them.

@@ -19,9 +19,6 @@ import (
 	"github.com/neogan74/konsul/service/request"
 )
 
-// maxPlanKeys is how many differences a dry run visits: all items, and as many removals.
-const maxPlanKeys = 2 * wire.MaxApplyKeys
-
 // ApplyMode has the options that an apply and a copy share.
 type ApplyMode struct {
 	// From is the state that is compared and copied; zero = the newest. Later writes are kept.
@@ -191,7 +188,7 @@ type preview struct {
 }
 
 func (p *preview) add(dryRun bool, d Difference, size int) error {
-	if !dryRun || p.keys >= maxPlanKeys || p.size >= maxPage {
+	if !dryRun || p.keys >= wire.MaxPlanKeys || p.size >= maxPage {
 		return nil
 	}
 	p.keys++

@@ -97,7 +97,7 @@ func (l *Loader) Add(key, value []byte, flags uint64, ttl time.Duration) error {
 	if ttl != 0 {
 		d.After.Deadline = 1 // an earlier attempt has written the key, whatever deadline it got
 	}
-	if stored != nil && len(l.updated.list) < maxLeftKeys {
+	if stored != nil && len(l.updated.list) < wire.MaxLeftKeys {
 		l.updated.add(l.from, d.Key, wire.KeyChange{Kind: wire.KeyUpdated}, versionOf(stored))
 	}
 	w := plannedWrite{op: opOf(d, ttl)}

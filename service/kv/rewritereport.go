@@ -9,16 +9,8 @@ import (
 	"github.com/neogan74/konsul/service/request"
 )
 
-const (
-	// maxLeftKeys is how many keys a result names of each kind that is not written.
-	maxLeftKeys = 10
-	// maxNamedKeys bounds the keys that a result names. Each author of replaced writes gets only
-	// some of them, so that one key of a colleague appears among thousands of a pipeline.
-	maxNamedKeys      = 1000
-	maxNamedPerAuthor = 100
-	// reservedForAuthors is how many of these places are reserved for authors who have none yet.
-	reservedForAuthors = 200
-)
+// reservedForAuthors is how many of wire.MaxNamedKeys are reserved for authors who have none yet.
+const reservedForAuthors = 200
 
 // report collects the result of a rewrite. It names the keys and the writes that they replace, so
 // that the user notices a colleague's work among them.
@@ -124,7 +116,7 @@ func (r *report) changes() wire.Written {
 // the newest state. notMerged is the reason why a merge was refused, if any.
 func (r *report) addConflict(ctx context.Context, newest request.View, since Difference, notMerged string) error {
 	r.conflicts++
-	if r.conflicts > maxLeftKeys {
+	if r.conflicts > wire.MaxLeftKeys {
 		return nil
 	}
 	last, err := newestVersion(ctx, newest, since.Key)
@@ -143,7 +135,7 @@ type leftKeys struct {
 
 func (l *leftKeys) add(key []byte) {
 	l.count++
-	if l.count <= maxLeftKeys {
+	if l.count <= wire.MaxLeftKeys {
 		l.names = append(l.names, wire.KeyOf(key))
 	}
 }
@@ -158,8 +150,8 @@ type namedKeys struct {
 // the key up to v.
 func (n *namedKeys) add(v request.View, key []byte, change wire.KeyChange, last Version) {
 	own := n.perAuthor[last.Author]
-	free := maxNamedKeys - len(n.list)
-	if free == 0 || own == maxNamedPerAuthor || (own > 0 && free <= reservedForAuthors) {
+	free := wire.MaxNamedKeys - len(n.list)
+	if free == 0 || own == wire.MaxNamedPerAuthor || (own > 0 && free <= reservedForAuthors) {
 		return
 	}
 	if n.perAuthor == nil {

@@ -120,7 +120,7 @@ func TestAnApplyWithinTheLimitsOfARequestHasNoPages(t *testing.T) {
 		r.Out.URL.RawQuery = strings.ReplaceAll(r.Out.URL.RawQuery, "keys_after", "unknown")
 	}})
 	defer old.Close()
-	const full = (wire.MaxJSONElements - 4) / 8 // binary items with flags
+	const full = (64<<10 - 4) / 8 // binary items with flags, at the limit of JSON elements
 	for name, test := range map[string]struct {
 		count, flags int
 		value        string
