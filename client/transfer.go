@@ -84,11 +84,20 @@ func (b Backups) Export(ctx context.Context, w io.Writer, o ExportOptions, optio
 func (b Backups) Import(ctx context.Context, r io.Reader, o ImportOptions) (ImportResult, error) {
 	file, start := seekable(r)
 	if file == nil || o.DryRun {
-		return b.sendImport(ctx, r, o)
+		return b.sendImport(ctx, r, o, nil)
+	}
+	send := func(o ImportOptions, header http.Header) (ImportResult, error) {
+		if _, err := file.Seek(start, io.SeekStart); err != nil {
+			return ImportResult{}, fmt.Errorf("returning to the start of the document: %w", err)
+		}
+		return b.sendImport(ctx, r, o, header)
 	}
 	check := o
 	check.DryRun = true
-	plan, err := b.sendImport(ctx, r, check)
+	plan, err := send(check, http.Header{"Prefer": {"return=minimal"}})
+	if err == nil && plan.Conflicts > 0 && !o.Partial {
+		plan, err = send(check, nil) // it also counts the withheld keys
+	}
 	if failed, ok := errors.AsType[*Error](err); ok {
 		failed.Written = 0
 	}
@@ -99,10 +108,7 @@ func (b Backups) Import(ctx context.Context, r io.Reader, o ImportOptions) (Impo
 		plan.Services, plan.UpdatedServices, plan.Nodes = 0, 0, 0
 		return plan, apicall.Withheld()
 	}
-	if _, err := file.Seek(start, io.SeekStart); err != nil {
-		return ImportResult{}, fmt.Errorf("returning to the start of the document: %w", err)
-	}
-	result, err := b.sendImport(ctx, r, o)
+	result, err := send(o, nil)
 	if err != nil {
 		result.From = plan.From
 	}
@@ -127,9 +133,9 @@ func seekable(r io.Reader) (_ io.Seeker, start int64) {
 	return seeker, start
 }
 
-func (b Backups) sendImport(ctx context.Context, r io.Reader, o ImportOptions) (ImportResult, error) {
+func (b Backups) sendImport(ctx context.Context, r io.Reader, o ImportOptions, h http.Header) (ImportResult, error) {
 	var result ImportResult
-	req := &request{Method: http.MethodPost, Path: "/import", ContentType: "application/json"}
+	req := &request{Method: http.MethodPost, Path: "/import", Header: h, ContentType: "application/json"}
 	for name, value := range map[string]string{"prefix": o.Prefix, "on_conflict": string(o.OnConflict)} {
 		if value != "" {
 			req.set(name, value)

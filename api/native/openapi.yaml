@@ -1190,6 +1190,10 @@ paths:
           in: query
           description: The treatment of keys, services and nodes that exist.
           schema: {type: string, enum: [overwrite, skip, fail], default: overwrite}
+        - name: Prefer
+          in: header
+          description: Makes a dry run faster. It finds the same errors and conflicts, but its other counts of keys are incomplete.
+          schema: {type: string, enum: [return=minimal]}
       requestBody:
         required: true
         content: {application/json: {schema: {$ref: "#/components/schemas/Export"}}}

@@ -1,8 +1,13 @@
 package main
 
 import (
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 )
 
@@ -25,4 +30,25 @@ func TestAnImportAsksAndKeepsAWriteDuringItsPrompt(t *testing.T) {
 	code, out = respondingAfter(t, func() { i.Put("/kv/other", "theirs").Want(200) }, "yes", args...)
 	require.Zero(t, code, out)
 	i.wantValues(map[string]int{"new": 3000, "theirs": 1})
+}
+
+func TestAnImportAsksAndWritesAlthoughTheNodeCountsOnlyTheKeys(t *testing.T) {
+	t.Parallel()
+	i := newImportTest(t)
+	// As a node of the release before, it has no from, and does not say which keys differ.
+	old := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		assert.NotContains(t, r.URL.Query(), "from")
+		body, err := io.ReadAll(r.Body)
+		assert.NoError(t, err)
+		keys := i.Post(r.URL.RequestURI(), string(body)).Uint("kv")
+		w.Header().Set("Content-Type", "application/json")
+		fmt.Fprintf(w, `{"message":"done","kv":%d,"services":0,"skipped":0}`, keys)
+	}))
+	defer old.Close()
+	args := []string{"import", i.file(flagsDocument(0, 3, "new")), "--http-addr", old.URL}
+	code, out := respondingAfter(t, func() { i.wantValues(map[string]int{}) }, "yes", args...)
+	require.Zero(t, code, out)
+	require.Regexp(t, `(?s)would import 3 keys.*Continue\?.*imported 3 keys`, out)
+	require.NotContains(t, out, "unchanged", "it must not claim that no key is overwritten")
+	i.wantValues(map[string]int{"new": 3})
 }

@@ -24,6 +24,9 @@ type LoadOptions struct {
 	Partial bool
 	// DryRun only counts the keys.
 	DryRun bool
+	// Brief lets a dry run leave out the keys that can neither fail nor withhold the import.
+	// Reading the stored keys is most of its work.
+	Brief bool
 }
 
 // Load is the rewrite for an import. It calls read once, which passes any number of keys in any
@@ -48,13 +51,13 @@ func (k *KV) Load(
 	j := &rewriteJob{node: k.node, caller: c, ctx: job, writer: w, dryRun: o.DryRun, loads: true}
 	defer j.report.close()
 	first := l.from.Index()
-	commit := commitOptions{from: l.from, target: first, follows: o.From.IsZero()}
-	commit.allOrNothing = !o.Partial
+	commit := commitOptions{from: l.from, target: first, follows: o.From.IsZero(), allOrNothing: !o.Partial}
 	if commit.follows {
 		commit.allOrNothing = o.OnConflict == wire.FailOnConflict
 	}
 	err = j.pass(commit, func(p *planner) error {
 		l.plan = p
+		l.suspects = l.findSuspects()
 		return read(l)
 	})
 	if err == nil {
@@ -72,6 +75,33 @@ type Loader struct {
 	// added counts the keys, and existing those that Skip has left out.
 	added, existing uint64
 	updated         namedKeys
+	// suspects, if not nil, has the only keys that are compared.
+	suspects map[string]bool
+}
+
+// findSuspects returns the keys that can be conflicts of a brief dry run; nil if any may be.
+func (l *Loader) findSuspects() map[string]bool {
+	if !l.DryRun || !l.Brief || l.OnConflict == wire.FailOnConflict {
+		return nil
+	}
+	changed := map[string]bool{}
+	if l.From.IsZero() || l.Partial {
+		return changed
+	}
+	newest, err := l.plan.newest()
+	if err == nil && newest.Index() > l.from.Index() {
+		err = span{earlier: l.from, later: newest}.each(l.plan.ctx, nil, command.MaxOps, func(d Difference) error {
+			changed[string(d.Key)] = true
+			if len(changed) == command.MaxOps {
+				return ErrStop
+			}
+			return nil
+		})
+	}
+	if err != nil || len(changed) == command.MaxOps {
+		return nil // comparing all keys needs no history
+	}
+	return changed
 }
 
 // Add plans the write of a valid key, and copies what it needs. Unlike an apply, it writes locked
@@ -79,6 +109,9 @@ type Loader struct {
 func (l *Loader) Add(key, value []byte, flags uint64, ttl time.Duration) error {
 	if err := cmp.Or(l.checkAppeared(), l.follow()); err != nil {
 		return err
+	}
+	if l.suspects != nil && !l.suspects[string(key)] {
+		return nil
 	}
 	stored, err := request.OptionalKV(l.from, key)
 	d := Difference{Key: key, Before: stored, After: &record.KV{Value: value, Flags: flags}}

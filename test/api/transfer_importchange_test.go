@@ -3,11 +3,13 @@ package api_test
 import (
 	"context"
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/api/apitest"
+	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/service"
@@ -79,4 +81,77 @@ func TestAnImportFailsForAKeyThatAppears(t *testing.T) {
 	require.Equal(t, "k5", s.Post("/import?on_conflict=fail", importDocument(10)).Want(409, "exists").String("key"))
 	require.Equal(t, "theirs", s.Get("/kv/k5").String("value"))
 	s.Get("/kv/k4").Want(404)
+}
+
+func TestAKeyThatAnImportRepeatsUnnoticedKeepsItsFirstValue(t *testing.T) {
+	t.Parallel()
+	n := startPartsNode(t, apitest.NewLocal(t))
+	var doc strings.Builder
+	for i := range 1 << 18 { // the node remembers no more keys, and the prefix leaves these out
+		fmt.Fprintf(&doc, `"%x":"",`, i)
+	}
+	doc.WriteString(`"p/twice":"first","p/between":"","p/twice":"second"`)
+	n.failAt(20) // instead of proposing forever
+	a := n.Post("/import?prefix=p/&on_conflict=skip", `{"kv":{`+doc.String()+`}}`).Want(200)
+	require.Equal(t, []uint64{2, 1}, []uint64{a.Uint("created"), a.Uint("skipped")})
+	require.Equal(t, "first", n.Get("/kv/p/twice").String("value"))
+	require.EqualValues(t, 2, n.Post(undoOf(a), "").Want(200).Uint("deleted"))
+}
+
+func TestTheCheckOfAFileReadsOnlyTheKeysThatHaveChanged(t *testing.T) {
+	t.Parallel()
+	s, l, views := startCompared(t)
+	c, err := client.New(client.Config{Addresses: []string{s.URL}})
+	require.NoError(t, err)
+	defer c.CloseIdleConnections()
+	const count = 500
+	for name, from := range map[string]func() uint64{
+		"no from":      func() uint64 { return 0 },
+		"no write":     l.Published,
+		"other writes": func() uint64 { return s.Put("/kv/other", "").Want(200).Index() - 1 },
+	} {
+		s.Delete("/kv?prefix=k").Want(200)
+		o := client.ImportOptions{From: client.Point{Index: from()}}
+		views.reads.Store(0)
+		r, err := c.Backups().Import(t.Context(), strings.NewReader(importDocument(count)), o)
+		require.NoError(t, err, name)
+		require.EqualValues(t, count, r.Created, name)
+		require.EqualValues(t, count, views.reads.Load(), "%s: only the write reads the keys", name)
+	}
+}
+
+func TestTheCheckOfAFileFindsAConflictInItsLastPart(t *testing.T) {
+	t.Parallel()
+	const count, key = command.MaxOps + 2, "/kv/k1025"
+	put := func(s *apitest.Server) { s.Put(key, "theirs").Want(200) }
+	for name, change := range map[string]func(*apitest.Server, *comparedViews){
+		"a write":    func(s *apitest.Server, _ *comparedViews) { put(s) },
+		"a deletion": func(s *apitest.Server, _ *comparedViews) { s.Delete("/kv?prefix=k102").Want(200) },
+		"a TTL":      func(s *apitest.Server, _ *comparedViews) { s.Put(key+"?ttl=1h", "old").Want(200) },
+		"a lock": func(s *apitest.Server, _ *comparedViews) {
+			s.Put(key+"?acquire="+s.Post("/sessions", "{}").String("id"), "old").Want(200)
+		},
+		"after many others": func(s *apitest.Server, _ *comparedViews) {
+			s.Post("/batch/set", strings.ReplaceAll(manyItems(command.MaxOps, "v"), "p/", "a/")).Want(200)
+			put(s)
+		},
+		"a gap in the history": func(s *apitest.Server, views *comparedViews) {
+			put(s)
+			views.lostAfter.Store(1)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s, _, views := startCompared(t)
+			c, err := client.New(client.Config{Addresses: []string{s.URL}})
+			require.NoError(t, err)
+			defer c.CloseIdleConnections()
+			o := client.ImportOptions{From: client.Point{Index: s.Put(key, "old").Want(200).Index()}}
+			change(s, views)
+			r, err := c.Backups().Import(t.Context(), strings.NewReader(importDocument(count)), o)
+			require.ErrorIs(t, err, client.ErrWithheld)
+			require.Equal(t, []uint64{1, count - 1}, []uint64{r.Conflicts, r.Withheld})
+			s.Get("/kv/k0").Want(404)
+		})
+	}
 }

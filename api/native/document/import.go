@@ -27,6 +27,7 @@ func (h handlers) importData(r *api.Request) error {
 		return err
 	}
 	header := r.HTTP().Header
+	o.Brief = header.Get("Prefer") == "return=minimal" // an earlier release would refuse a parameter
 	if t := header.Get("Content-Type"); !jsonbody.IsJSON(t) && !jsonbody.IsUnspecified(t) {
 		return api.Unsupported("content type %q is not supported: send application/json", t)
 	}

@@ -312,6 +312,7 @@ func callTransfer(c *checkedClient) {
 	c.do(200, "GET /export?prefix=app/", "")
 	document := string(c.do(200, "GET /export", "").Body)
 	c.do(200, "POST /import?on_conflict=skip", document)
+	c.do(200, "POST /import?dry_run=true", document, "Prefer", "return=minimal")
 	planned := c.do(200, "POST /import?prefix=app/&dry_run=true", document).Uint("from")
 	c.do(200, fmt.Sprint("POST /import?prefix=app/&from=", planned), document)
 	c.do(409, "POST /import?on_conflict=fail", document)
