@@ -282,9 +282,9 @@ var (
 	}
 	// A run has few large changes, so faults and timeouts must meet most of them.
 	partSteps = []slowness{
-		{chance: 1, longest: 300 * time.Millisecond},
-		{chance: 0.7, longest: 2 * time.Second},
-		{chance: 0.5, longest: 5 * time.Second},
+		{chance: 1, shortest: partPause, longest: 2 * partPause},
+		{chance: 1, shortest: partPause, longest: 2 * partPause},
+		{chance: 1, shortest: partPause, longest: 3 * time.Second},
 	}
 	otherSteps = []slowness{
 		{}, {}, {}, {}, {}, {}, {}, {}, {chance: 1, longest: 50 * time.Millisecond},

@@ -44,6 +44,27 @@ func (t *truth) isUnfinished(change, index uint64) bool {
 // isLarge reports whether the request may need several parts.
 func (p *plan) isLarge() bool { return strings.HasPrefix(p.prefix, largeFolders) || p.partOf != nil }
 
+// isOriginal reports whether the request moves a key away.
+func (p *plan) isOriginal(key string) bool { return p.move && strings.HasPrefix(key, p.source) }
+
+// planCopy takes the items of a copy from the compared state, and checks that it has some exactly
+// if the node finds its source.
+func (c *checker) planCopy(p *plan) {
+	p.items, p.flags, p.partner = map[string]string{}, map[string]uint64{}, map[string]string{}
+	for key, kv := range p.old {
+		if name, ok := strings.CutPrefix(key, p.source); ok {
+			name = p.prefix + copyFolder + name
+			p.items[name], p.flags[name] = kv.Value, kv.Flags
+			if p.move {
+				p.partner[name], p.partner[key] = key, name
+			}
+		}
+	}
+	if isMissing := p.status == http.StatusNotFound; (isMissing || p.hasReport()) && isMissing != (len(p.items) == 0) {
+		c.report(p.call, "a copy is wrong about whether its source has keys")
+	}
+}
+
 // mayMissLink reports whether the node may take the part that an undo names for a whole change.
 func (p *plan) mayMissLink() bool { return p.partOf != nil && p.from <= p.lost.all }
 

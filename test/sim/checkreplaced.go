@@ -20,7 +20,9 @@ func (c *checker) checkNamedKeys(p *plan, fields keyFields, end uint64) {
 			return
 		}
 		named[got.Key] = true
-		c.checkReplaced(p, got, end)
+		if !p.isOriginal(got.Key) { // its value lives on, so a move replaces nobody's write
+			c.checkReplaced(p, got, end)
+		}
 	}
 	counted := int(r.written() + r.Withheld)
 	if len(named) > counted || len(named) < min(counted, namedPerAuthor) {

@@ -57,6 +57,8 @@ type plan struct {
 	// its keys, each after and before its part. partOf then has the index of that part.
 	old, target map[string]fsmtest.KV
 	partOf      map[string]uint64
+	// partner has the copy of each key that is moved, and the original of each such copy.
+	partner map[string]string
 	// begin is an index that was committed before the request was sent.
 	begin        uint64
 	allOrNothing bool
@@ -70,6 +72,10 @@ func (p *plan) selects(key string) bool {
 		return slices.Contains(p.keys, key)
 	case p.isUndo:
 		return !p.isUntouched(key)
+	case p.move:
+		return p.partner[key] != "" || p.isOriginal(key)
+	case p.source != "":
+		return strings.HasPrefix(key, p.prefix+copyFolder)
 	}
 	return strings.HasPrefix(key, p.prefix)
 }
@@ -102,8 +108,13 @@ func (p *plan) hasWantedTTL(key string, stored fsmtest.KV) []bool {
 	return []bool{!expiresEarlier(stored, p.target[key])}
 }
 
-// decide returns the possible decisions of a node that finds now as the newest state of a key.
-func (p *plan) decide(key string, now fsmtest.KV) (possible []decision) {
+// decide returns the possible decisions of a node that finds a state as the newest one.
+func (p *plan) decide(key string, state map[string]fsmtest.KV) (possible []decision) {
+	now := state[key]
+	if other := p.partner[key]; other != "" &&
+		p.decideWith(key, now, true, true) != p.decideWith(other, state[other], true, true) {
+		return []decision{keyConflict} // a move writes both keys or neither
+	}
 	for _, hadTTL := range p.hasWantedTTL(key, p.old[key]) {
 		for _, hasTTL := range p.hasWantedTTL(key, now) {
 			if now != p.old[key] || hasTTL == hadTTL {
@@ -119,7 +130,7 @@ func (p *plan) decideWith(key string, now fsmtest.KV, hadTTL, hasTTL bool) decis
 	old := p.old[key]
 	wanted := p.wanted(key, old)
 	isApply := p.items != nil
-	isExtra := isApply && !p.prune && !wanted.exists
+	isExtra := isApply && !p.prune && !p.move && !wanted.exists
 	wasAsWanted := contentOf(old) == wanted && hadTTL
 	changedBack := contentOf(now) == contentOf(old) && now.Session == "" && now.Deadline == 0
 	switch {
@@ -160,10 +171,10 @@ func (p *plan) decisions(end uint64) map[string][]decision {
 	}
 	for key := range all {
 		old := p.old[key]
-		needsWrite := slices.Contains(p.decide(key, old), keyWritable)
+		needsWrite := slices.Contains(p.decide(key, p.old), keyWritable)
 		var possible []decision
 		for _, v := range states {
-			possible = append(possible, p.decide(key, v.keys[key])...)
+			possible = append(possible, p.decide(key, v.keys)...)
 			if needsWrite && v.keys[key].Modify != states[0].keys[key].Modify {
 				possible = append(possible, keyConflict) // the node accepts only one change back
 			}
@@ -212,6 +223,9 @@ func (c *checker) checkRewrites(h *history) {
 		p := &plan{rewrite: r, truth: c.truth, begin: max(from, seen), lost: c.lossesOf(r.call)}
 		p.old, p.target = c.at(from).keys, c.at(r.to).keys
 		p.allOrNothing = !r.partial && (r.items != nil || r.isUndo)
+		if r.source != "" {
+			c.planCopy(p)
+		}
 		if r.isUndo && c.changeAt(from) != 0 {
 			var later []*plan
 			p, from, later = p.undoOfParts(end)
@@ -328,10 +342,13 @@ func (p *plan) permits(index uint64, txn *command.Txn) error {
 		if contentOf(p.at(index).keys[key]) != p.wanted(key, p.old[key]) {
 			return fmt.Errorf("it gives %s a wrong content", key)
 		}
+		if p.move && !slices.Contains(p.decide(key, p.at(index).keys), keyDone) {
+			return fmt.Errorf("it writes %s without %s", key, p.partner[key])
+		}
 		if p.items != nil && op.Ttl != int64(p.ttls[key]) {
 			return fmt.Errorf("it gives %s a wrong TTL", key)
 		}
-		if d := p.decide(key, p.at(index - 1).keys[key]); !slices.Contains(d, keyWritable) {
+		if d := p.decide(key, p.at(index-1).keys); !slices.Contains(d, keyWritable) {
 			return fmt.Errorf("it overwrites %s %s", key, d)
 		}
 	}
@@ -440,6 +457,8 @@ func (p *plan) fieldsFor(key string, possible []decision, withholds bool) map[de
 	fields := map[decision]bool{}
 	for _, d := range possible {
 		switch {
+		case d == keyConflict && p.move && !p.isOriginal(key): // a pair is one conflict
+			fields[keyIgnored] = true
 		case d == keyLocked:
 			fields[keySkipped] = true
 		case d == keyWritable && withholds:

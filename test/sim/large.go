@@ -24,27 +24,38 @@ const (
 	largeKeys = 7
 	// largeRounds and largeSteps bound the data of a run.
 	largeRounds, largeSteps = 3, 4
+	// partPause is the least time that a node sleeps after a part during the faults.
+	partPause = 400 * time.Millisecond
+	// largeTimeout and logTimeout keep a silent node from taking much of the client's minute.
+	largeTimeout, logTimeout = 5 * time.Second, time.Second
+	// copyFolder follows the name of a round's folder in the destination of its copy.
+	copyFolder = "-copy/"
+)
 
-	// largeLine is in the timeline whenever a client finds a large change in the log. The line
-	// ends with unfinishedLine if that is unfinished.
-	largeLine      = "the log has the large change"
-	unfinishedLine = "unfinished: true"
+// The timeline has these lines for what a client sees of large changes.
+const (
+	unfinishedLine = "found unfinished"
+	completedLine  = "completed by a retry"
+	abortedLine    = "undone while unfinished"
+	undoneLine     = "undone as a whole"
+	copyLine       = "made by a copy"
+	moveLine       = "made by a move"
 )
 
 // largeWorkload is one client that makes large changes, and one that writes in between.
 type largeWorkload struct {
-	round     atomic.Int64
-	isPlaying atomic.Bool
+	round             atomic.Int64
+	isPlaying, copies atomic.Bool
 }
 
-// startLargeChanges starts the workload in some runs. One change would fill a small history, and
-// would take longer than the checks of progress allow.
+// startLargeChanges starts the workload, unless one change would fill the history, or would take
+// longer than the checks of progress allow.
 func (r *run) startLargeChanges() {
-	if r.Limits.Bytes > 0 || r.checksProgress || r.rand.IntN(2) == 0 {
+	if r.Limits.Bytes > 0 || r.checksProgress {
 		return
 	}
 	w := new(largeWorkload)
-	r.startClient(r.Duration/10, w.playRound)
+	r.startClient(r.Duration/30, w.playRound)
 	r.startClient(time.Second, w.interfere)
 }
 
@@ -58,10 +69,16 @@ func (w *largeWorkload) interfere(c *client) {
 }
 
 func (w *largeWorkload) set(c *client, key int) *call {
-	return c.write(c.anyNode(), single(fsmtest.Set(fmt.Sprint(w.folder(), key), c.unique())), true)
+	folder := w.folder()
+	if w.copies.Load() { // a copy concerns each key of its folders, so half of the writes avoid them
+		folder = strings.TrimSuffix(folder, "/") + pick(c.rand, "/", copyFolder, "-other/", "-other/")
+	}
+	return c.write(c.anyNode(), single(fsmtest.Set(fmt.Sprint(folder, key), c.unique())), true)
 }
 
 // playRound applies large values, and then replaces them, rolls back, or undoes the newest change.
+// Other rounds copy or move large values once, and then only undo. A late rollback or a second copy
+// could want the same values, and the node would rightly take its parts for an earlier attempt.
 func (w *largeWorkload) playRound(c *client) {
 	if w.round.Load() == largeRounds || c.run.noTTLs.Load() {
 		return
@@ -71,16 +88,30 @@ func (w *largeWorkload) playRound(c *client) {
 		return
 	}
 	w.isPlaying.Store(true)
-	next := c.largeApply(w.folder(), first.index)
+	next, copies := c.largeApply(w.folder(), first.index), c.rand.IntN(2) == 0
+	if copies {
+		next = c.largeCopy(w.folder())
+	}
+	w.copies.Store(copies)
 	for range largeSteps {
 		if c.rand.IntN(3) == 0 { // a conflict, which the client then accepts
 			w.set(c, c.rand.IntN(largeKeys))
 			c.rewriteLarge(next, first.index)
 			next.partial = next.isUndo || next.items != nil // a rollback is always partial
 		}
-		next = c.nextLarge(c.rewriteLarge(next, first.index))
+		attempt, log := c.rewriteLarge(next, first.index)
+		switch choice := c.rand.IntN(6); { // from the log, as a person would
+		case log.newest.name != 0 && (copies || choice > 1):
+			next = c.largeUndo(w.folder(), attempt, log)
+		case copies: // repeats the request
+		case log.newest.name == 0 || choice == 0:
+			next = c.largeApply(w.folder(), c.run.newest.Load())
+		default:
+			next = rewrite{prefix: w.folder(), from: log.pages[0].index, to: log.newest.name - 1}
+		}
 	}
 	w.isPlaying.Store(false)
+	w.copies.Store(false)
 	// Each list of all keys has the values, so they must not stay.
 	c.write(c.anyNode(), deletePrefix(largeFolders), true)
 	w.round.Add(1)
@@ -93,33 +124,44 @@ func (c *client) largeApply(folder string, from uint64) rewrite {
 		r.items[fmt.Sprint(folder, i)] = c.unique()
 	}
 	for _, i := range c.rand.Perm(largeKeys)[:pick(c.rand, 2, 3)] {
-		key := fmt.Sprint(folder, i)
-		r.items[key] += strings.Repeat(".", command.MaxValueLen-len(r.items[key]))
+		r.items[fmt.Sprint(folder, i)] = c.largestValue()
 	}
 	return r
 }
 
-// nextLarge chooses a request from the log after an attempt, as a person would.
-func (c *client) nextLarge(attempt *rewrite, log *largeLog) rewrite {
-	newest, choice := log.newest.name, c.rand.IntN(6)
-	if newest == 0 || choice == 0 {
-		return c.largeApply(log.folder, c.run.newest.Load())
+func (c *client) largestValue() string {
+	return (c.unique() + strings.Repeat(".", command.MaxValueLen))[:command.MaxValueLen]
+}
+
+// largeCopy fills a folder, and returns its copy or move. The prefix covers both folders.
+func (c *client) largeCopy(folder string) rewrite {
+	for i := range pick(c.rand, 2, 3) {
+		set := fsmtest.Set(fmt.Sprint(folder, i+1), c.largestValue())
+		set.Flags = 1
+		c.write(c.anyNode(), single(set), true)
 	}
-	if choice == 1 {
-		return rewrite{prefix: log.folder, from: log.pages[0].index, to: newest - 1}
-	}
+	r := rewrite{prefix: strings.TrimSuffix(folder, "/"), source: folder, from: c.run.newest.Load()}
+	r.items = map[string]string{}
+	r.partial, r.move = c.rand.IntN(2) == 0, c.rand.IntN(2) == 0
+	r.prune = !r.move && c.rand.IntN(2) == 0
+	return r
+}
+
+// largeUndo returns an undo of the newest change in the log after an attempt.
+func (c *client) largeUndo(folder string, attempt *rewrite, log *largeLog) rewrite {
+	newest := log.newest.name
 	// The last index may be that of a part without keys.
 	indexes := append([]uint64{newest, cmp.Or(attempt.response.LastIndex, newest)}, log.change.Parts...)
 	undo := undoOf(pick(c.rand, indexes...))
 	undo.prefix, undo.partial = log.folder, c.rand.IntN(4) == 0
 	if c.rand.IntN(8) == 0 {
-		undo.keys = []string{fmt.Sprint(log.folder, c.rand.IntN(largeKeys))}
+		undo.keys = []string{fmt.Sprint(folder, c.rand.IntN(largeKeys))}
 	}
 	return undo
 }
 
-// rewriteLarge is rewrite for a client that often cancels its first attempt, and may give up. After
-// each attempt it reads the log of r.prefix above the index since.
+// rewriteLarge is rewrite for a client that often cancels after the first part, and may then give
+// up. After each attempt it reads the log of r.prefix above the index since.
 func (c *client) rewriteLarge(r rewrite, since uint64) (attempt *rewrite, log *largeLog) {
 	if c.rand.IntN(5) == 0 {
 		preview := r
@@ -128,18 +170,44 @@ func (c *client) rewriteLarge(r rewrite, since uint64) (attempt *rewrite, log *l
 	}
 	ch := change{request: r.request()}
 	c.sign(&ch)
-	ch.request.timeout = pick(c.rand, 0, upTo(c.rand, 300*time.Millisecond))
-	for range pick(c.rand, 1, 4, 4) {
+	cancels, givesUp := pick(c.rand, 0, 2, 2), c.rand.IntN(2) == 0
+	var before logRow
+	for i := range 4 {
+		ch.request.timeout = largeTimeout
+		if i < cancels && !before.unfinished {
+			ch.request.timeout = partPause/2 + upTo(c.rand, partPause)
+		}
 		attempt = c.run.sendRewrite(c.anyNode(), r, ch.request)
 		log = c.readLargeLog(r.prefix, since)
 		add(&c.run.history, &c.run.history.largeLogs, log)
-		if attempt.hasReport() && c.rand.IntN(8) > 0 {
+		c.run.noteLarge(attempt, before, log.newest)
+		before = log.newest
+		isSettled := attempt.hasReport() || attempt.failure.Code == "compacted" || (givesUp && before.unfinished)
+		if isSettled && c.rand.IntN(8) > 0 {
 			break
 		}
-		ch.request.timeout = 0
 		_ = sleep.For(c.run.ctx, upTo(c.rand, time.Second)) // the next request then fails
 	}
 	return attempt, log
+}
+
+// noteLarge adds to the timeline what an attempt has done. The newest change in the log was before,
+// and is now after.
+func (r *run) noteLarge(attempt *rewrite, before, after logRow) {
+	wrote := attempt.entry() != 0
+	isLarge := wrote && attempt.response.FirstIndex < attempt.response.LastIndex
+	for line, happened := range map[string]bool{
+		unfinishedLine: after.unfinished && after.name != before.name,
+		completedLine:  wrote && before.unfinished && before.name == attempt.response.FirstIndex,
+		abortedLine:    wrote && attempt.response.Unfinished,
+		undoneLine:     isLarge && attempt.isUndo && !attempt.response.Unfinished,
+		copyLine:       isLarge && attempt.source != "" && !attempt.move,
+		moveLine:       isLarge && attempt.move,
+	} {
+		if happened {
+			r.logf("a large change is %s", line)
+		}
+	}
 }
 
 // largeLog is the grouped log of a folder after the index since. Its pages show the same state, and
@@ -196,9 +264,6 @@ func (c *client) readLargeLog(folder string, since uint64) *largeLog {
 		return l
 	}
 	l.newest = rows[i]
-	if l.newest.unfinished || l.newest.newestPart != l.newest.name {
-		c.run.logf("%s %d, unfinished: %t", largeLine, l.newest.name, l.newest.unfinished)
-	}
 	l.change = c.readLogPage(url.Values{
 		"change": {fmt.Sprint(pick(c.rand, l.newest.name, l.newest.newestPart))},
 		"at":     {fmt.Sprint(l.pages[0].index)}, "prefix": {folder},
@@ -208,8 +273,9 @@ func (c *client) readLargeLog(folder string, since uint64) *largeLog {
 
 // readLogPage tries a few nodes.
 func (c *client) readLogPage(query url.Values) (page logPage) {
+	req := request{method: http.MethodGet, target: withQuery("/changes", query), timeout: logTimeout}
 	for range 3 {
-		page.call = c.run.send(c.anyNode(), request{method: http.MethodGet, target: withQuery("/changes", query)})
+		page.call = c.run.send(c.anyNode(), req)
 		if page.status == http.StatusOK {
 			_ = json.Unmarshal(page.body, &page) // the checker reports the missing changes
 			break

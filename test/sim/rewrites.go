@@ -31,7 +31,7 @@ func isRewritten(key string) bool {
 // configKeys has a key that begins with another, so that an exact name differs from a prefix.
 var configKeys = []string{"cfg/1", "cfg/2", "cfg/20", configLock}
 
-// rewrite is one request for an apply, a rollback or an undo.
+// rewrite is one request for an apply, a copy, a rollback or an undo.
 type rewrite struct {
 	*call
 	isUndo bool
@@ -42,6 +42,9 @@ type rewrite struct {
 	items map[string]string
 	flags map[string]uint64
 	ttls  map[string]wire.Duration
+	// A copy has a source, and is an apply whose items the checker takes from there.
+	source string
+	move   bool
 	// Only a dry run omits from. After a lost response the checker would not know it.
 	from, to               uint64
 	prune, partial, dryRun bool
@@ -53,7 +56,7 @@ func undoOf(index uint64, keys ...string) rewrite {
 	return rewrite{isUndo: true, from: index, to: index - 1, keys: keys}
 }
 
-// rewriteResponse has the fields of all three responses.
+// rewriteResponse has the fields of all these responses.
 type rewriteResponse struct {
 	wire.Applied
 	Restored, Reverted uint64
@@ -76,13 +79,19 @@ func (r *rewrite) request() request {
 		}
 		return request{method: http.MethodPost, target: withQuery("/undo", query)}
 	}
-	if r.keys != nil {
-		query.Set("key", r.keys[0])
-	} else {
-		query.Set("prefix", r.prefix)
-	}
 	if r.from != 0 {
 		query.Set("from", fmt.Sprint(r.from))
+	}
+	switch {
+	case r.source != "":
+		query.Set("source", r.source)
+		query.Set("destination", r.prefix+copyFolder)
+		query.Set("move", fmt.Sprint(r.move))
+		return request{method: http.MethodPost, target: withQuery("/copy", query)}
+	case r.keys != nil:
+		query.Set("key", r.keys[0])
+	default:
+		query.Set("prefix", r.prefix)
 	}
 	if r.items != nil {
 		body := wire.ApplyItems[string]{Flags: r.flags, TTLs: r.ttls}

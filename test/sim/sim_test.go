@@ -38,7 +38,9 @@ var (
 // failpoints are global, and so that a panic or a hang also has a seed and a timeline.
 func TestSimulation(t *testing.T) {
 	end := time.Now().Add(*runFor)
-	var passed, failed, thinned, copied, interrupted, overlapped, large, unfinished atomic.Int64
+	var passed, failed, thinned, copied, interrupted, overlapped atomic.Int64
+	largeLines := []string{unfinishedLine, completedLine, abortedLine, undoneLine, copyLine, moveLine}
+	large := make([]atomic.Int64, len(largeLines))
 	var wg sync.WaitGroup
 	for range *workers {
 		wg.Go(func() {
@@ -48,8 +50,9 @@ func TestSimulation(t *testing.T) {
 				copied.Add(int64(strings.Count(timeline, copiedLine)))
 				interrupted.Add(int64(strings.Count(timeline, interruptedLine)))
 				overlapped.Add(int64(strings.Count(timeline, overlappedLine)))
-				large.Add(int64(strings.Count(timeline, largeLine)))
-				unfinished.Add(int64(strings.Count(timeline, unfinishedLine)))
+				for i, line := range largeLines {
+					large[i].Add(int64(strings.Count(timeline, line)))
+				}
 				if ok {
 					passed.Add(1)
 				} else {
@@ -63,11 +66,13 @@ func TestSimulation(t *testing.T) {
 		passed.Load(), failed.Load(), thinned.Load())
 	t.Logf("collections have written %d files of blobs; crash-collecting has killed %d nodes",
 		copied.Load(), interrupted.Load())
-	t.Logf("clients have found large changes %d times, %d times unfinished", large.Load(), unfinished.Load())
+	for i, line := range largeLines {
+		t.Logf("%d large changes were %s", large[i].Load(), line)
+	}
 	t.Logf("messages have overlapped in %d runs", overlapped.Load())
 	if *seed == 0 && passed.Load() >= 40 {
 		require.Positive(t, overlapped.Load(), "the distances of the nodes no longer open a window")
-		require.Positive(t, large.Load(), "the workload no longer has large changes")
+		require.Positive(t, large[0].Load(), "the workload no longer interrupts large changes")
 	}
 }
 
