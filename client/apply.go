@@ -66,6 +66,9 @@ type ApplyResult struct {
 	// Withheld is the number of other keys that are not written because of skipped keys or
 	// conflicts. It is 0 with Partial.
 	Withheld uint64
+	// HistoryExcluded is set if [Changes.Copy] writes keys that keep no history, so that it cannot
+	// be undone.
+	HistoryExcluded bool
 	// Differences has the first writes of a dry run, at most 20,000.
 	Differences []Difference
 }
@@ -143,7 +146,7 @@ func (c Changes) sendApply(ctx context.Context, req *request) (ApplyResult, erro
 		Created: resp.Created, Updated: resp.Updated, Deleted: resp.Deleted, Unchanged: resp.Unchanged,
 		Extra: resp.Extra, Skipped: resp.Skipped, Conflicts: resp.Conflicts, Withheld: resp.Withheld,
 		ExtraKeys: extra, SkippedKeys: skipped, ConflictKeys: resp.ConflictKeys,
-		Keys: resp.Keys, Author: resp.Author, Differences: resp.Differences,
+		Keys: resp.Keys, Author: resp.Author, Differences: resp.Differences, HistoryExcluded: resp.HistoryExcluded,
 	}, cmp.Or(extraErr, skippedErr, err)
 }
 

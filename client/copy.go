@@ -27,7 +27,8 @@ type CopyOptions struct {
 // flags and the rest of their TTLs, but no locks. Keys that end with a session count as Skipped.
 //
 // It needs read permission for the whole source, and write permission to move it. If the source has
-// no key, the error matches ErrNotFound.
+// no key, the error matches ErrNotFound. It refuses to copy a key that is excluded from the history
+// to one that is not.
 func (c Changes) Copy(ctx context.Context, o CopyOptions) (ApplyResult, error) {
 	key := o.Source
 	if strings.HasSuffix(key, "/") {

@@ -2401,6 +2401,7 @@ components:
         skipped: {$ref: "#/components/schemas/Count"}
         conflicts: {$ref: "#/components/schemas/Count"}
         withheld: {$ref: "#/components/schemas/Count"}
+        history_excluded: {type: boolean, description: A copy writes keys that keep no history. It cannot be undone.}
         extra_keys: {type: array, items: {$ref: "#/components/schemas/KeyName"}}
         skipped_keys: {type: array, items: {$ref: "#/components/schemas/KeyName"}}
         conflict_keys: {type: array, items: {$ref: "#/components/schemas/KeyChange"}}

@@ -45,6 +45,8 @@ type Applied struct {
 	ConflictKeys []KeyChange  `json:"conflict_keys"`
 	Keys         []KeyChange  `json:"keys"`
 	Author       string       `json:"author,omitzero"`
+
+	HistoryExcluded bool `json:"history_excluded,omitzero"`
 }
 
 // WroteNothing is as in RolledBack.

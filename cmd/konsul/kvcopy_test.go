@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/api/apitest"
+	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/server/servertest"
 )
 
@@ -50,4 +51,17 @@ func TestACopyDoesNotCallAnExpiredKeyLocked(t *testing.T) {
 	out := exits(t, fmt.Sprint("kv copy a/ b/ --keep-after ", from), 1, "expired, and are skipped: a/old, a/renewed")
 	require.Contains(t, out, "a new copy takes the current keys")
 	exits(t, "kv copy a/ b/", 0, "created b/renewed")
+}
+
+func TestAMoveOfKeysWithoutHistoryPromisesNoUndo(t *testing.T) {
+	l := apitest.NewLocalWithHistory(t, history.Limits{ShortLived: []string{"vault/"}})
+	t.Setenv("KONSUL_HTTP_ADDR", apitest.Start(t, apitest.Config{}, l, nil).URL)
+	exits(t, "kv put app/k 1", 0, "is set")
+	require.NotContains(t, exits(t, "kv copy app/ other/", 0, "undo: konsul kv undo"), "warning")
+	exits(t, "kv copy app/ vault/a/ --dry-run", 4, "warning: this copy cannot be undone")
+	for _, line := range []string{"app/ vault/a/", "vault/a/ vault/b/ --json"} {
+		require.NotContains(t, exits(t, "kv move "+line, 0, "warning: this move cannot be undone"), "kv undo")
+	}
+	exits(t, "kv move vault/b/ app/", 2, "keeps no history")
+	require.Equal(t, "other/k\nvault/b/k\n", exits(t, "kv list", 0, "vault/b/k"))
 }

@@ -99,7 +99,7 @@ func (j *rewriteJob) applied(from request.View) wire.Applied {
 		Extra: r.extra.count, ExtraKeys: r.extra.names,
 		Skipped: r.skipped.count, SkippedKeys: r.skipped.names,
 		Conflicts: r.conflicts, ConflictKeys: r.namedConflicts.list,
-		Keys: r.named.list, Author: j.caller.Author(),
+		Keys: r.named.list, Author: j.caller.Author(), HistoryExcluded: r.historyExcluded,
 	}
 }
 

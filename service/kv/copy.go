@@ -220,6 +220,7 @@ func (c *copier) copyKey(key []byte, _ bool) error {
 	if err := c.preview.add(c.DryRun, d, d.size()); err != nil {
 		return err
 	}
+	c.report.historyExcluded = c.report.historyExcluded || c.node.History().IsShortLived(key)
 	if !c.Move {
 		return c.add(d, ttl)
 	}

@@ -27,6 +27,8 @@ type report struct {
 	// locked is set if a skipped key is held by a session. The other skipped keys withhold nothing,
 	// because their old values were only meant to last as long as a TTL or a session.
 	locked bool
+	// historyExcluded is as in client.ApplyResult.
+	historyExcluded bool
 	// unparsable counts the conflicts whose merged value has failed the syntax check.
 	unparsable uint64
 	// applied counts the written keys that are in the log, and earlier those of an earlier attempt.

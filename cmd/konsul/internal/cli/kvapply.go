@@ -248,7 +248,9 @@ func (a *applyCommand) report(cmd *cobra.Command, r client.ApplyResult) error {
 		"keys":          r.Keys,
 		"author":        r.Author,
 	}
-	addUndo(cmd, doc, r.Indexes, r.LastIndex)
+	if !r.HistoryExcluded {
+		addUndo(cmd, doc, r.Indexes, r.LastIndex)
+	}
 	kept := r.Skipped + r.Conflicts + r.Withheld
 	differ := plural(kept, "key still differs", "keys still differ")
 	switch err := a.doneWithUndo(cmd, doc, a.describe(r, a.options.DryRun)); {

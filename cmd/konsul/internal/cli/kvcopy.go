@@ -31,6 +31,8 @@ func kvCopy(f *kvFlags) *cobra.Command {
 			"with a session are skipped. If a key to be written is locked or another client\n" +
 			"changes it meanwhile, the command writes nothing and exits with 1. Once a large\n" +
 			"copy has begun, it keeps such a key, writes the others and exits with 1.\n\n" +
+			"A key that is excluded from the history can only be copied to another such key.\n" +
+			"A change of such keys gets a warning, and no undo command.\n\n" +
 			"The values may be secrets, so they are shown only on a terminal or with\n" +
 			"--show-stored.",
 		Example: "  konsul kv copy staging/ prod/ --prune -m 'release 42'\n" +
@@ -91,6 +93,9 @@ func (c *copyCommand) execute(cmd *cobra.Command, cluster *client.Client, source
 			Source: source, Destination: destination, Move: c.move, Prune: o.Prune,
 			From: o.From, Cluster: o.Cluster, Partial: o.Partial, DryRun: o.DryRun, Message: o.Message,
 		})
+		if o.DryRun && result.HistoryExcluded {
+			warnNoUndo(cmd, cmd.Name(), "excluded from the history")
+		}
 		for i, d := range result.Differences {
 			if c.move && d.After == nil {
 				result.Differences[i].Before = nil // the copy above it has the same value

@@ -150,10 +150,13 @@ func checkUndo(cmd *cobra.Command, f *kvFlags, c *client.Client, prefix string) 
 	undoable, err := c.Changes().CanUndoDeletion(ctx, prefix)
 	done()
 	if err == nil && !undoable {
-		fmt.Fprintln(cmd.ErrOrStderr(), "warning: this deletion cannot be undone, "+
-			"because the keys are too large for the history, or excluded from it")
+		warnNoUndo(cmd, "deletion", "too large for the history, or excluded from it")
 	}
 	return undoable, err
+}
+
+func warnNoUndo(cmd *cobra.Command, change, reason string) {
+	fmt.Fprintf(cmd.ErrOrStderr(), "warning: this %s cannot be undone, because the keys are %s\n", change, reason)
 }
 
 func commitDeletePrefix(
