@@ -13,9 +13,7 @@ import (
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/record"
-	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/service/apierror"
-	"github.com/neogan74/konsul/service/permission"
 	"github.com/neogan74/konsul/service/request"
 )
 
@@ -63,27 +61,31 @@ type ApplyOptions struct {
 // permission for every key with the prefix; other calls need write permission.
 func (k *KV) Apply(
 	ctx context.Context, c *request.Caller, o ApplyOptions, visit func(Difference) error,
+) (wire.Applied, error) {
+	if err := cmp.Or(o.check(), request.Require(c, onPlace(o.Prefix, !o.DryRun))); err != nil {
+		return wire.Applied{}, err
+	}
+	return k.apply(ctx, c, o.Prefix, o.ApplyMode, func(j *rewriteJob, from request.View) error {
+		if err := j.continueOwn(o.Change); err != nil {
+			return err
+		}
+		return j.plan(commitOptions{from: from, allOrNothing: !o.Partial, more: o.More}, func(p *planner) error {
+			return (&applier{ApplyOptions: o, plan: p, now: k.node.ClusterTime(), preview: preview{visit: visit}}).run()
+		})
+	})
+}
+
+// apply is rewrite for an apply or a copy. run also gets the state that is compared.
+func (k *KV) apply(
+	ctx context.Context, c *request.Caller, name []byte, m ApplyMode, run func(*rewriteJob, request.View) error,
 ) (result wire.Applied, err error) {
-	level := acl.Write
-	if o.DryRun {
-		level = acl.Read
-	}
-	if err := cmp.Or(o.check(), request.Require(c, permission.OnAll(acl.Keys, level).For(o.Prefix))); err != nil {
-		return result, err
-	}
-	err = k.rewrite(ctx, c, o.Prefix, o.DryRun, func(j *rewriteJob) error {
-		from, _, err := request.ReadUnfiltered(ctx, k.backend, c, request.ReadOptions{At: o.From}, nil)
+	err = k.rewrite(ctx, c, name, m.DryRun, func(j *rewriteJob) error {
+		from, _, err := request.ReadUnfiltered(ctx, k.backend, c, request.ReadOptions{At: m.From}, nil)
 		if err != nil {
 			return err
 		}
 		defer from.Close()
-		if err := j.continueOwn(o.Change); err != nil {
-			return err
-		}
-		err = j.plan(commitOptions{from: from, allOrNothing: !o.Partial, more: o.More}, func(p *planner) error {
-			a := applier{ApplyOptions: o, plan: p, now: k.node.ClusterTime(), preview: preview{visit: visit}}
-			return a.run()
-		})
+		err = run(j, from)
 		result = j.applied(from)
 		return err
 	})

@@ -43,22 +43,14 @@ func (k *KV) Copy(
 	if err := cmp.Or(errSource, request.Require(c, onPlace(o.Destination, !o.DryRun))); err != nil {
 		return result, err
 	}
-	err = k.rewrite(ctx, c, o.Destination, o.DryRun, func(j *rewriteJob) error {
-		from, _, err := request.ReadUnfiltered(ctx, k.backend, c, request.ReadOptions{At: o.From}, nil)
-		if err != nil {
-			return err
-		}
-		defer from.Close()
+	return k.apply(ctx, c, o.Destination, o.ApplyMode, func(j *rewriteJob, from request.View) error {
 		if err := o.checkSource(j.ctx, from, k.node.History().IsShortLived); err != nil {
 			return err
 		}
-		err = j.plan(commitOptions{from: from, allOrNothing: !o.Partial, moves: o.Move}, func(p *planner) error {
+		return j.plan(commitOptions{from: from, allOrNothing: !o.Partial, moves: o.Move}, func(p *planner) error {
 			return (&copier{CopyOptions: o, planner: p, preview: preview{visit: visit}}).run()
 		})
-		result = j.applied(from)
-		return err
 	})
-	return result, err
 }
 
 func (o *CopyOptions) check() error {
@@ -184,8 +176,7 @@ func (c *copier) readCopy(v request.View, key []byte) (Difference, error) {
 }
 
 func readDeletion(v request.View, key []byte) (Difference, error) {
-	stored, err := request.OptionalKV(v, key)
-	return Difference{Key: key, Before: stored}, err
+	return comparison{storedKeys{view: v}, itemSet{}}.read(key)
 }
 
 func (c *copier) copyKey(key []byte, _ bool) error {
