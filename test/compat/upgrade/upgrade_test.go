@@ -165,6 +165,29 @@ func TestABackupOfTheNextFormatNeedsTheRaise(t *testing.T) {
 	})
 }
 
+// A node that has just started, or was cut off, has an older format than its cluster.
+func TestAFollowerThatHasMissedTheRaiseRestoresABackupOfTheNextFormat(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		file := nextBackup(t)
+		c := raftstoretest.NewInFormat(t, first, 3)
+		leader, behind := c.Leader(), c.Followers()[0]
+		restore := func() error {
+			r, err := snapshot.NewReader(bytes.NewReader(file))
+			require.NoError(t, err)
+			_, err = behind.Store.Restore(t.Context(), r, raftstore.RestoreOptions{By: acl.Unrestricted("test")})
+			return err
+		}
+		behind.Isolate()
+		raiseStore(t, leader.Store)
+		require.ErrorIs(t, restore(), raftstore.ErrNoLeader)
+		require.Equal(t, first, behind.Store.Format())
+
+		behind.Rejoin()
+		testkit.Eventually(t, "the restore", restore)
+		require.Equal(t, "backup", leader.MustGet("k"))
+	})
+}
+
 func TestTheFormatRisesWhenEveryMemberReadsIt(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		old := ""
