@@ -85,7 +85,7 @@ func (l *Loader) findSuspects() map[string]bool {
 		return nil
 	}
 	changed := map[string]bool{}
-	if l.From.IsZero() || l.Partial {
+	if l.From.IsZero() {
 		return changed
 	}
 	newest, err := l.plan.newest()
@@ -159,7 +159,7 @@ func (l *Loader) follow() error {
 }
 
 // addEqual counts a key that needs no write. If it has changed since From, it is a conflict, as in
-// applier.findLateChanges.
+// planner.findLateChanges.
 func (l *Loader) addEqual(d Difference) error {
 	r := &l.plan.report
 	if !l.From.IsZero() {

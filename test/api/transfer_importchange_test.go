@@ -155,3 +155,13 @@ func TestTheCheckOfAFileFindsAConflictInItsLastPart(t *testing.T) {
 		})
 	}
 }
+
+func TestABriefDryRunFindsTheConflictsOfAPartialImport(t *testing.T) {
+	t.Parallel()
+	s, _ := apitest.StartLocal(t)
+	from := s.Put("/kv/other", "").Want(200).Index()
+	s.Put("/kv/k", "theirs").Want(200)
+	target := fmt.Sprint("/import?dry_run=true&partial=true&from=", from)
+	plan := s.Post(target, `{"kv":{"k":"ours"}}`, "Prefer", "return=minimal").Want(200)
+	require.EqualValues(t, 1, plan.Uint("conflicts"))
+}
