@@ -26,7 +26,7 @@ func TestAnImportFromConsulAsksBeforeItOverwritesAndCanBeUndone(t *testing.T) {
 	importing := "import --from-consul " + from.url + " --http-addr " + to.url
 
 	for _, c := range []struct{ flags, overwrites, undo string }{
-		{" --prefix app/", "app/a", `kv undo \d+ .*`},
+		{" --prefix app/ --state " + tempFile(t, ""), "app/a", `kv undo \d+ .*`},
 		{" --prefix large/", "large/1", `kv rollback --prefix large/ --to \d+ .*`},
 		{"", "large/1", `kv rollback --all --to \d+ .*`},
 	} {
@@ -44,6 +44,11 @@ func TestAnImportFromConsulAsksBeforeItOverwritesAndCanBeUndone(t *testing.T) {
 		require.Equal(t, before, to.consul("GET", "kv/?keys", ""))
 		require.Equal(t, "ours", to.consul("GET", "kv/"+c.overwrites+"?raw", ""))
 	}
+
+	following := importing + " --prefix app/ --json --state " + filepath.Join(t.TempDir(), "state")
+	exits(t, following, 0, `"undo":"konsul kv undo`)
+	from.consul("PUT", "kv/app/b", "newer")
+	require.NotContains(t, exits(t, following, 0, `"kv":1`), "undo", "a later pass that overwrites nothing")
 
 	exits(t, importing+" --prefix apps/", exitUsage, `no key in Consul begins with --prefix "apps/"`)
 	exits(t, importing+" --prefix apps/ --state "+filepath.Join(t.TempDir(), "state"), 0, "copied 0 keys")

@@ -183,9 +183,12 @@ func (c *copier) commit(ctx context.Context, items []*item, ops []client.Op) err
 			it.tried = true
 		}
 		result, err := c.to.Txn().Then(ops...).Commit(ctx, client.Message(c.o.Message))
-		c.report.Change = 0
-		if c.report.Before == 0 { // even a failed attempt may have written
+		switch {
+		case client.IsCASConflict(err): // any other failed attempt may have written
+		case c.report.Before == 0:
 			c.report.Before, c.report.Change = c.index, result.Index
+		default:
+			c.report.Change = 0
 		}
 		if errors.Is(err, client.ErrBadRequest) || errors.Is(err, client.ErrTooLarge) {
 			if half := len(ops) / 2; half > 0 {

@@ -425,3 +425,28 @@ func TestSourcesThatAreNotConsul(t *testing.T) {
 		}
 	}
 }
+
+type roundTripFunc func(*http.Request) (*http.Response, error)
+
+func (f roundTripFunc) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
+
+// An undo of the report's change must keep the write that made the first attempt fail.
+func TestARefusedTransactionIsNoPartOfTheChange(t *testing.T) {
+	s, _ := apitest.StartLocal(t)
+	var theirs uint64
+	racing := roundTripFunc(func(r *http.Request) (*http.Response, error) {
+		if r.URL.Path == "/txn" && theirs == 0 {
+			theirs = s.Put("/kv/a", "theirs").Want(200).Index()
+		}
+		return s.HTTP.Client().Transport.RoundTrip(r)
+	})
+	to, err := client.New(client.Config{Addresses: []string{s.HTTP.URL}, HTTPClient: &http.Client{Transport: racing}})
+	require.NoError(t, err)
+	m := &move{t: t, from: newConsul(t), to: to}
+	m.from.put("a", "Consul's", 0)
+	r := m.pass("1 copied")
+	require.EqualValues(t, 1, r.Overwritten.Count)
+	require.GreaterOrEqual(t, r.Before, theirs)
+	s.Post(fmt.Sprint("/undo?index=", r.Change), "").Want(200)
+	require.Equal(t, "theirs", s.Get("/kv/a").String("value"))
+}

@@ -60,6 +60,13 @@ type stateReader struct {
 	acl     map[string]copiedACL
 }
 
+// IsFirstPass reports whether no pass has reached the keys according to a state file.
+func IsFirstPass(last io.Reader) bool {
+	var head stateHead
+	err := newDecoder(last).Decode(&head)
+	return errors.Is(err, io.EOF) || head.BeforeKeys
+}
+
 func readState(r io.Reader, cluster string) (*stateReader, error) {
 	s := &stateReader{acl: map[string]copiedACL{}}
 	if r == nil {

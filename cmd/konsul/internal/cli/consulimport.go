@@ -42,8 +42,9 @@ func addConsulImport(cmd *cobra.Command, f *kvFlags, o *client.ImportOptions) {
 		"The report begins with what needs action. It lists the data that is not\n" +
 		"copied, such as locks, sessions, intentions and prepared queries.\n\n" +
 		"A first import without --on-conflict asks on a terminal if it would overwrite\n" +
-		"keys. The report ends with the command that reverts the keys: an undo, or a\n" +
-		"rollback if they took several transactions. After it, delete the --state file.\n\n" +
+		"keys. It prints the command that reverts the keys: an undo, or a rollback if\n" +
+		"they took several transactions. So does a later import that overwrites keys.\n" +
+		"With the same --state, reverted keys are not copied again.\n\n" +
 		"If an entry cannot be copied, the import names it, continues, and exits with\n" +
 		"status 1. Examples are a value above 512 KiB, a key that is not UTF-8, and a\n" +
 		"service with a slash in its name. An earlier copy stays, even with --delete. A\n" +
@@ -156,7 +157,9 @@ func (i *consulImport) run(cmd *cobra.Command, f *kvFlags, o migrate.Options) er
 			return err
 		}
 		o.Catalog = catalog
-		if i.mayAsk(cmd, o) {
+		first := i.isFirstPass()
+		yes, _ := cmd.Flags().GetBool("yes")
+		if first && o.OnConflict == "" && !o.DryRun && !yes && interactive(cmd) {
 			o.Progress = func(done, all uint64) { line.show("comparing: %d of %d keys", done, all) }
 			err := confirmCopy(cmd, from, c, o, line)
 			if err != nil {
@@ -182,17 +185,23 @@ func (i *consulImport) run(cmd *cobra.Command, f *kvFlags, o migrate.Options) er
 				return usage(cmd, "no key in Consul begins with --prefix %q", o.Prefix)
 			}
 		}
-		return errors.Join(err, printCopy(cmd, f, report, o))
+		result := copyResult{Report: report}
+		if first || report.Overwritten.Count > 0 { // a loop of imports would print one for each change
+			result.Undo = undoOfCopy(cmd, report, o.Prefix)
+		}
+		return errors.Join(err, result.print(cmd, f, o.DryRun))
 	})
 }
 
-// mayAsk reports whether the import would overwrite keys by default, and can ask first. With an
-// existing state file it keeps them, so a loop of imports never waits for an answer after its
-// first pass.
-func (i *consulImport) mayAsk(cmd *cobra.Command, o migrate.Options) bool {
-	_, err := os.Stat(i.state)
-	yes, _ := cmd.Flags().GetBool("yes")
-	return errors.Is(err, fs.ErrNotExist) && o.OnConflict == "" && !o.DryRun && !yes && interactive(cmd)
+// isFirstPass reports whether no earlier import has copied keys. Only a first pass overwrites keys
+// by default, so a loop of imports asks at most once.
+func (i *consulImport) isFirstPass() bool {
+	last, err := os.Open(i.state)
+	if err != nil {
+		return true // copy reports a file that cannot be read
+	}
+	defer last.Close()
+	return migrate.IsFirstPass(last)
 }
 
 // confirmCopy compares the keys, and asks if some would be overwritten.

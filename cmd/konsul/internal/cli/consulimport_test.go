@@ -23,7 +23,7 @@ func TestAnImportFailsIfItsTokenReadsOnlyAPart(t *testing.T) {
 	var out strings.Builder
 	cmd := new(cobra.Command)
 	cmd.SetOut(&out)
-	err := new(consulImport).printReport(cmd, new(kvFlags), migrate.Report{Keys: 1, Filtered: true}, false)
+	err := copyResult{Report: migrate.Report{Keys: 1, Filtered: true}}.print(cmd, new(kvFlags), false)
 	require.ErrorContains(t, err, "the copy is incomplete")
 	require.Regexp(t, "^the copy is incomplete.*\ncopied 1 key", out.String())
 }

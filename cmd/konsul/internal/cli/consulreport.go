@@ -17,14 +17,26 @@ import (
 // maxNames bounds the lists of which --json has the rest.
 const maxNames = 10
 
-// printCopy prints the report of an import from Consul. Keys and services that cannot be read or
-// copied are an error.
-func printCopy(cmd *cobra.Command, f *kvFlags, r migrate.Report, o migrate.Options) error {
+// copyResult is the result of an import from Consul.
+type copyResult struct {
+	migrate.Report
+	Undo string `json:"undo,omitempty"`
+}
+
+// print prints the report. Keys and services that cannot be read or copied are an error.
+func (r copyResult) print(cmd *cobra.Command, f *kvFlags, dry bool) error {
 	var err error
 	if f.json {
 		err = printJSON(cmd.OutOrStdout(), r)
 	} else {
-		_, err = io.WriteString(cmd.OutOrStdout(), describeCopy(r, o.DryRun)+undoOfCopy(cmd, r, o.Prefix))
+		_, err = io.WriteString(cmd.OutOrStdout(), describeCopy(r.Report, dry))
+	}
+	if !f.json && r.Undo != "" {
+		heading := "undo for the keys"
+		if r.Change == 0 {
+			heading += ", which also reverts the writes of others since"
+		}
+		fmt.Fprintf(cmd.ErrOrStderr(), "%s: %s\n", heading, r.Undo)
 	}
 	if err == nil && r.Filtered {
 		err = errors.New("the copy is incomplete, because Consul omitted entries that the token may not read; " +
@@ -36,21 +48,20 @@ func printCopy(cmd *cobra.Command, f *kvFlags, r migrate.Report, o migrate.Optio
 	return err
 }
 
-// undoOfCopy returns the line with the command that reverts the writes of keys; "" = there are
-// none. Each transaction is a change of its own, so several need a rollback.
+// undoOfCopy returns the command that reverts the writes of keys; "" = there are none. Each
+// transaction is a change of its own, so several need a rollback.
 func undoOfCopy(cmd *cobra.Command, r migrate.Report, prefix string) string {
 	switch {
 	case r.Keys+r.Deleted == 0 || r.Before == 0:
 		return ""
 	case r.Change > 0:
-		return "undo for the keys: " + undoCommand(cmd, r.Change) + "\n"
+		return undoCommand(cmd, r.Change)
 	}
 	keys := "--all"
 	if prefix != "" {
 		keys = "--prefix " + wire.ShellQuote(prefix)
 	}
-	return fmt.Sprintf("undo for the keys, which also reverts the writes of others since: "+
-		"konsul kv rollback %s --to %d%s\n", keys, r.Before, connectionFlags(cmd))
+	return fmt.Sprintf("konsul kv rollback %s --to %d%s", keys, r.Before, connectionFlags(cmd))
 }
 
 // describeCopy returns the report. It begins with what needs action, the most urgent first. The
