@@ -48,7 +48,7 @@ func TestAnImportAsksAndWritesAlthoughTheNodeCountsOnlyTheKeys(t *testing.T) {
 	args := []string{"import", i.file(flagsDocument(0, 3, "new")), "--http-addr", old.URL}
 	code, out := respondingAfter(t, func() { i.wantValues(map[string]int{}) }, "yes", args...)
 	require.Zero(t, code, out)
-	require.Regexp(t, `(?s)would import 3 keys.*Continue\?.*imported 3 keys`, out)
+	require.Regexp(t, `(?s)would import 3 keys.*not upgraded.*overwrites.*Continue\?.*imported 3 keys`, out)
 	require.NotContains(t, out, "unchanged", "it must not claim that no key is overwritten")
 	i.wantValues(map[string]int{"new": 3})
 }

@@ -155,8 +155,10 @@ func describeImport(r client.ImportResult, isPlan bool) string {
 	if r.Skipped > 0 {
 		text += fmt.Sprintf(", %s skipped", plural(r.Skipped, "that exists is", "that exist are"))
 	}
-	if r.Created+r.Updated+r.Unchanged > 0 { // a node that is not upgraded yet counts only the keys
+	if r.Created+r.Updated+r.Unchanged > 0 {
 		text += fmt.Sprintf(counts, plural(r.Created, "key", "keys"), r.Updated, r.Unchanged)
+	} else if isPlan && r.Keys > 0 {
+		text += "\nthe node is not upgraded yet, so it names neither the keys that it overwrites nor an undo"
 	}
 	if isPlan && r.Updated > 0 {
 		text += keyLines(r.UpdatedKeys, r.Updated, func(d client.Difference) []string {

@@ -293,7 +293,7 @@ func (a *applyCommand) describe(r client.ApplyResult, isPlan bool) string {
 			plural(r.Withheld, "key", "keys")
 	}
 	text += replacedLines(r)
-	if r.Transactions > 1 {
+	if r.Transactions > 1 && r.Withheld == 0 {
 		text += fmt.Sprintf("\nnot atomic: the changes take %d transactions, "+
 			"and readers can see the states between them", r.Transactions)
 	}
