@@ -104,13 +104,8 @@ func New(o Options) *Restorer {
 	return r
 }
 
-// Restore is raftstore.Store.Restore.
+// Restore is raftstore.Store.Restore, for a backup whose format the log has.
 func (r *Restorer) Restore(ctx context.Context, src snapshot.Source, c Choices) (uint64, error) {
-	if needs, has := src.Header().Format, r.FSM.Format(); needs > has {
-		return 0, fmt.Errorf("%w: the backup needs format %d of the log, "+
-			"and the cluster has format %d until every member reads a newer one: "+
-			"upgrade all members (`konsul cluster status` shows their formats)", snapshot.ErrTooNew, needs, has)
-	}
 	id := datadir.NewID()
 	if err := r.begin(id); err != nil {
 		return 0, err
