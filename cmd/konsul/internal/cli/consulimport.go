@@ -29,8 +29,9 @@ type consulImport struct {
 	delete, withACL bool
 }
 
-// addConsulImport lets `konsul import` copy from a running Consul. o has the command's options.
-func addConsulImport(cmd *cobra.Command, f *kvFlags, o *client.ImportOptions) {
+// addConsulImport lets `konsul import` copy from a running Consul. file has the flags that both
+// sources share.
+func addConsulImport(cmd *cobra.Command, file *fileImport) {
 	cmd.Use += " | --from-consul URL"
 	cmd.Short += ", or from a running Consul"
 	cmd.Long += "\n\n" +
@@ -69,11 +70,12 @@ func addConsulImport(cmd *cobra.Command, f *kvFlags, o *client.ImportOptions) {
 		if i.address == "" {
 			return fromFile(cmd, args)
 		}
+		o := file.options
 		copying := migrate.Options{Prefix: o.Prefix, DryRun: o.DryRun, Message: o.Message}
 		if cmd.Flags().Changed("on-conflict") {
 			copying.OnConflict = o.OnConflict
 		}
-		return i.run(cmd, f, copying)
+		return i.run(cmd, &file.kvFlags, copying, file.yes)
 	}
 }
 
@@ -143,7 +145,7 @@ func (i *consulImport) source(cmd *cobra.Command) (*migrate.Source, error) {
 }
 
 // run copies the keys and prints what was done, also after an error or an interrupt.
-func (i *consulImport) run(cmd *cobra.Command, f *kvFlags, o migrate.Options) error {
+func (i *consulImport) run(cmd *cobra.Command, f *kvFlags, o migrate.Options, yes bool) error {
 	from, err := i.source(cmd)
 	if err != nil {
 		return err
@@ -158,11 +160,8 @@ func (i *consulImport) run(cmd *cobra.Command, f *kvFlags, o migrate.Options) er
 		}
 		o.Catalog = catalog
 		first := i.isFirstPass()
-		yes, _ := cmd.Flags().GetBool("yes")
 		if first && o.OnConflict == "" && !o.DryRun && !yes && interactive(cmd) {
-			o.Progress = func(done, all uint64) { line.show("comparing: %d of %d keys", done, all) }
-			err := confirmCopy(cmd, from, c, o, line)
-			if err != nil {
+			if err := confirmCopy(cmd, from, c, o); err != nil {
 				return err
 			}
 		}
@@ -205,9 +204,9 @@ func (i *consulImport) isFirstPass() bool {
 }
 
 // confirmCopy compares the keys, and asks if some would be overwritten.
-func confirmCopy(
-	cmd *cobra.Command, from *migrate.Source, to *client.Client, o migrate.Options, line *progressLine,
-) error {
+func confirmCopy(cmd *cobra.Command, from *migrate.Source, to *client.Client, o migrate.Options) error {
+	line := newProgressLine(cmd.ErrOrStderr())
+	o.Progress = func(done, all uint64) { line.show("comparing: %d of %d keys", done, all) }
 	o.DryRun, o.WithACL, o.Catalog = true, false, nil
 	plan, err := migrate.Copy(cmd.Context(), from, to, o)
 	line.clear()

@@ -63,7 +63,7 @@ func importCommand() *cobra.Command {
 		},
 	}
 	i.register(cmd, adminTimeout)
-	addConsulImport(cmd, &i.kvFlags, o)
+	addConsulImport(cmd, i)
 	cmd.Flags().BoolVar(&i.json, "json", false, "print JSON")
 	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false,
 		"change nothing, and check everything except the registry's quota")
