@@ -17,8 +17,10 @@ import (
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/consul/migrate"
+	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
+	"github.com/neogan74/konsul/raftstore"
 )
 
 func TestMain(m *testing.M) { testkit.Main(m) }
@@ -426,21 +428,20 @@ func TestSourcesThatAreNotConsul(t *testing.T) {
 	}
 }
 
-type roundTripFunc func(*http.Request) (*http.Response, error)
-
-func (f roundTripFunc) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
-
 // An undo of the report's change must keep the write that made the first attempt fail.
 func TestARefusedTransactionIsNoPartOfTheChange(t *testing.T) {
-	s, _ := apitest.StartLocal(t)
+	other, l := apitest.StartLocal(t)
 	var theirs uint64
-	racing := roundTripFunc(func(r *http.Request) (*http.Response, error) {
-		if r.URL.Path == "/txn" && theirs == 0 {
-			theirs = s.Put("/kv/a", "theirs").Want(200).Index()
-		}
-		return s.HTTP.Client().Transport.RoundTrip(r)
-	})
-	to, err := client.New(client.Config{Addresses: []string{s.HTTP.URL}, HTTPClient: &http.Client{Transport: racing}})
+	s := apitest.Start(t, apitest.Config{}, &apitest.Node{
+		Node: l,
+		ApplyFunc: func(ctx context.Context, p raftstore.Proposal) (*command.Result, error) {
+			if theirs == 0 {
+				theirs = other.Put("/kv/a", "theirs").Want(200).Index()
+			}
+			return l.Apply(ctx, p)
+		},
+	}, nil)
+	to, err := client.New(client.Config{Addresses: []string{s.HTTP.URL}, HTTPClient: s.HTTP.Client()})
 	require.NoError(t, err)
 	m := &move{t: t, from: newConsul(t), to: to}
 	m.from.put("a", "Consul's", 0)
