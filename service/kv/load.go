@@ -24,7 +24,7 @@ type LoadOptions struct {
 	Partial bool
 	// DryRun only counts the keys.
 	DryRun bool
-	// Brief lets a dry run leave out the keys that can neither fail nor withhold the import.
+	// Brief lets a dry run leave out the keys that can neither fail nor be conflicts.
 	// Reading the stored keys is most of its work.
 	Brief bool
 }

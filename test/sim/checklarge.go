@@ -149,7 +149,7 @@ func (c *checker) checkChangeOf(p *plan, end uint64) {
 }
 
 // mustContinue reports whether an entry that the request writes at an index belongs to an earlier
-// change: that is unfinished, and nobody has written its keys since.
+// change: that is unfinished, and its keys are unchanged since.
 func (p *plan) mustContinue(change, index uint64) bool {
 	if !p.isOwnChange(change) || !p.isUnfinished(change, index) || p.at(change).author != p.at(index).author {
 		return false

@@ -20,7 +20,7 @@ func (c *checker) checkNamedKeys(p *plan, fields keyFields, end uint64) {
 			return
 		}
 		named[got.Key] = true
-		if !p.isOriginal(got.Key) { // its value lives on, so a move replaces nobody's write
+		if !p.isOriginal(got.Key) { // its value lives on, so a move replaces no write
 			c.checkReplaced(p, got, end)
 		}
 	}

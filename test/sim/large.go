@@ -100,7 +100,7 @@ func (w *largeWorkload) playRound(c *client) {
 			next.partial = next.isUndo || next.items != nil // a rollback is always partial
 		}
 		attempt, log := c.rewriteLarge(next, first.index)
-		switch choice := c.rand.IntN(6); { // from the log, as a person would
+		switch choice := c.rand.IntN(6); { // from the log, as a user would
 		case log.newest.name != 0 && (copies || choice > 1):
 			next = c.largeUndo(w.folder(), attempt, log)
 		case copies: // repeats the request
