@@ -2,10 +2,7 @@
 // defines them. The server and the client share these types. It imports only the standard library.
 package wire
 
-import (
-	"errors"
-	"time"
-)
+import "time"
 
 // ClusterHeader is the header with the id of a cluster. A response has it beside its index. A
 // request that has it fails with the code reset in any other cluster.
@@ -14,19 +11,3 @@ const ClusterHeader = "X-Konsul-Cluster"
 // DefaultWait is how long a blocking read waits by default. It is below the 60 s of silence after
 // which nginx and many other proxies give up, and mark the node as failed.
 const DefaultWait = 50 * time.Second
-
-// Duration is a duration in Go's format, such as "1m30s". It is not negative.
-type Duration time.Duration
-
-// MarshalText implements encoding.TextMarshaler.
-func (d Duration) MarshalText() ([]byte, error) { return []byte(time.Duration(d).String()), nil }
-
-// UnmarshalText implements encoding.TextUnmarshaler.
-func (d *Duration) UnmarshalText(text []byte) error {
-	parsed, err := time.ParseDuration(string(text))
-	if err != nil || parsed < 0 {
-		return errors.New(`must be a duration such as "30s", and not negative`)
-	}
-	*d = Duration(parsed)
-	return nil
-}

@@ -93,7 +93,7 @@ func hostAgentCommand(p program, notify func()) *cobra.Command {
 		"directory for the registrations and their tokens (default: ./host-NAME)")
 	flags.StringVar(&f.configDir, "config-dir", "", "directory with Consul's service definitions, in JSON or HCL")
 	flags.BoolVar(&f.scripts, "enable-local-script-checks", false, "run the script checks of the definition files")
-	flags.DurationVar(&f.RemoveAfter, "remove-after", 72*time.Hour,
+	cli.DurationVar(flags, &f.RemoveAfter, "remove-after", 72*time.Hour,
 		"time after which the servers remove this host if it is down; 0 = never")
 	flags.BoolVar(&f.leaveOnStop, "leave-on-stop", false,
 		"at SIGTERM or SIGINT, leave the registry and end the sessions of this host")
@@ -208,8 +208,6 @@ func (f *hostFlags) complete() (err error) {
 	switch {
 	case len(f.Servers.Addresses) == 0:
 		return errors.New("--servers is missing: name the API addresses of the servers")
-	case f.RemoveAfter < 0:
-		return errors.New("--remove-after is negative")
 	case hclog.LevelFromString(f.log.Level) == hclog.NoLevel, f.log.Format != "text" && f.log.Format != "json":
 		return errors.New("--log-level or --log-format is unknown: see --help")
 	case net.ParseIP(f.Address).IsUnspecified(), net.ParseIP(f.Address) == nil && strings.ContainsAny(f.Address, ":/ "):

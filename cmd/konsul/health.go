@@ -82,7 +82,7 @@ func healthCommand() *cobra.Command {
 	cmd.Flags().StringVar(&target.configFile, "config", "",
 		"configuration file of the node on this machine [KONSUL_CONFIG]")
 	secure.Register(cmd.Flags())
-	cmd.Flags().DurationVar(&timeout, "timeout", 3*time.Second, "how long to wait for the response")
+	cli.DurationVar(cmd.Flags(), &timeout, "timeout", 3*time.Second, "how long to wait for the response")
 	cmd.Flags().BoolVar(&live, "live", false, "ask whether the process responds, not whether the node is ready")
 	return cmd
 }

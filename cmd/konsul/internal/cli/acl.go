@@ -209,7 +209,7 @@ func tokenCreate(f *kvFlags) *cobra.Command {
 		"who uses the token, such as shop or alice@example.com (default: the id)")
 	cmd.Flags().StringVar(&spec.ID, "id", "", "id of the token, which logs show (default: a random one)")
 	cmd.Flags().StringVar(&spec.Description, "description", "", "what the token is for")
-	cmd.Flags().DurationVar(&spec.ExpiresIn, "expires-in", 0, "how long it is valid (default: until it is deleted)")
+	DurationVar(cmd.Flags(), &spec.ExpiresIn, "expires-in", 0, "how long it is valid (default: until it is deleted)")
 	if err := cmd.RegisterFlagCompletionFunc("policy", completePolicies(f)); err != nil {
 		panic(err) // no such flag: a bug in this package
 	}

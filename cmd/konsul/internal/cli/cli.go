@@ -85,7 +85,7 @@ func (c *connection) registerOn(flags *pflag.FlagSet, timeout time.Duration) {
 	flags.StringVar(&c.tokenFlags.JWTFile, "jwt-file", "",
 		"file with the JWT for --login-rule ["+clientenv.JWTFileVar+"]")
 	c.secure.Register(flags)
-	flags.DurationVar(&c.timeout, "timeout", timeout, "how long to wait for a response")
+	DurationVar(flags, &c.timeout, "timeout", timeout, "how long to wait for a response")
 }
 
 // config returns the client's configuration from flags, environment and defaults, in this order of

@@ -45,6 +45,10 @@ func flagError(cmd *cobra.Command, err error) error {
 		if wanted := kinds[invalid.GetFlag().Value.Type()]; wanted != "" {
 			return usage(cmd, "--%s %q: it must be %s", invalid.GetFlag().Name, invalid.GetValue(), wanted)
 		}
+		switch invalid.GetFlag().Value.(type) {
+		case *durationFlag, pointFlag:
+			return usage(cmd, "--%s %q: it %w", invalid.GetFlag().Name, invalid.GetValue(), invalid.Unwrap())
+		}
 	}
 	return usage(cmd, "%w", err)
 }
@@ -63,12 +67,10 @@ func notEmpty(cmd *cobra.Command, names ...string) error {
 
 // kinds describes the values of flag types whose own errors are unclear.
 var kinds = map[string]string{
-	"uint64":     "a number, 0 or more",
-	"int":        "a number",
-	"int64":      "a number",
-	"bool":       "true or false",
-	"duration":   "a duration such as 500ms, 30s or 2m",
-	"index|time": "an index from 1 on, a time such as 2026-03-01T09:30:00Z, or an age such as 10m or 2d",
+	"uint64": "a number, 0 or more",
+	"int":    "a number",
+	"int64":  "a number",
+	"bool":   "true or false",
 }
 
 // nearestFlag returns the flag that was probably meant, or "".

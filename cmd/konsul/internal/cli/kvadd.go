@@ -42,7 +42,7 @@ func kvAdd(f *kvFlags) *cobra.Command {
 	}
 	cmd.Flags().SetInterspersed(false) // see parseAddition
 	cmd.Flags().Uint64Var(&cas, "cas", 0, "add only if the key's modify_index is this; 0 = only if it does not exist")
-	cmd.Flags().DurationVar(&ttl, "ttl", 0, "how long the key lives, unless it has a TTL already")
+	DurationVar(cmd.Flags(), &ttl, "ttl", 0, "how long the key lives, unless it has a TTL already")
 	cmd.Flags().BoolVar(&guarded, "guard", false, guardHelp)
 	registerMessage(cmd, &message)
 	return cmd

@@ -77,7 +77,7 @@ func kvPull(f *kvFlags) *cobra.Command {
 	flags.BoolVar(&p.options.Overwrite, "yes", false, "also overwrite and delete files that no pull has written")
 	flags.BoolVar(&p.watch, "watch", false, "keep DIR current")
 	flags.StringVar(&p.exec, "exec", "", "a shell command to run after each change of the files")
-	flags.DurationVar(&p.execTimeout, "exec-timeout", time.Minute, "stop the command of --exec after this time")
+	DurationVar(flags, &p.execTimeout, "exec-timeout", time.Minute, "stop the command of --exec after this time")
 	flags.StringVar(&p.mode, "mode", "0600", "the permissions of the files, such as 0640 to let their group read them")
 	return cmd
 }

@@ -102,7 +102,7 @@ func kvPut(f *kvFlags) *cobra.Command {
 		},
 	}
 	cmd.Flags().Uint64Var(&cas, "cas", 0, "write only if the key's modify_index is this; 0 = only if it does not exist")
-	cmd.Flags().DurationVar(&ttl, "ttl", 0, "how long the key lives (default: until it is deleted)")
+	DurationVar(cmd.Flags(), &ttl, "ttl", 0, "how long the key lives (default: until it is deleted)")
 	cmd.Flags().StringVar(&acquire, "acquire", "",
 		"write only if this session can hold the key, and make it the holder")
 	cmd.Flags().StringVar(&release, "release", "", "write only if this session holds the key, and release it")

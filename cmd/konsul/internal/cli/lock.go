@@ -89,11 +89,11 @@ func lockCommand() *cobra.Command {
 	}
 	f.register(cmd, defaultTimeout)
 	flags := cmd.Flags()
-	flags.DurationVar(&f.ttl, "ttl", client.DefaultLockTTL, "how long the lock outlives a holder that died")
-	flags.DurationVar(&f.wait, "wait", 0, "how long to wait for the lock; 0s = not at all (default: until it is free)")
-	flags.DurationVar(&f.delay, "lock-delay", 0,
+	DurationVar(flags, &f.ttl, "ttl", client.DefaultLockTTL, "how long the lock outlives a holder that died")
+	DurationVar(flags, &f.wait, "wait", 0, "how long to wait for the lock; 0s = not at all (default: until it is free)")
+	DurationVar(flags, &f.delay, "lock-delay", 0,
 		"how long nobody can acquire it after its holder was lost (default 15s, or --kill-after if that is longer)")
-	flags.DurationVar(&f.killAfter, "kill-after", defaultKill,
+	DurationVar(flags, &f.killAfter, "kill-after", defaultKill,
 		"how long COMMAND and its child processes may take to exit")
 	flags.BoolVar(&f.leave, "leave", false, "let processes that outlive COMMAND continue without the lock")
 	flags.StringVar(&f.value, "value", "", "written to the key, at most 4 KiB (default: the key keeps its value)")
@@ -163,8 +163,6 @@ func (f *lockFlags) complete(cmd *cobra.Command) error {
 	switch {
 	case f.ttl <= 0:
 		return usage(cmd, "--ttl %v: it must be more than 0", f.ttl)
-	case f.wait < 0 || f.delay < 0 || f.killAfter < 0:
-		return usage(cmd, "--wait, --lock-delay and --kill-after must not be negative")
 	}
 	if !cmd.Flags().Changed("lock-delay") {
 		f.delay = max(defaultDelay, f.killAfter)

@@ -62,7 +62,7 @@ func serviceRegister(shared *kvFlags) *cobra.Command {
 	flags.StringVar(&f.service.ID, "id", "", "id of the instance (default: the name; ADDRESS:PORT with --keep-alive)")
 	flags.StringVar(&f.service.Address, "address", "", "address or host name of the instance")
 	flags.IntVar(&f.service.Port, "port", 0, "port of the instance; 0 if it has none")
-	flags.DurationVar(&f.service.TTL, "ttl", 0,
+	DurationVar(flags, &f.service.TTL, "ttl", 0,
 		"how long it lives without a heartbeat (default: until it is deregistered; 30s with --keep-alive)")
 	flags.StringArrayVar(&f.service.Tags, "tag", nil, "a tag; may be repeated")
 	flags.StringArrayVar(&f.meta, "meta", nil, "KEY=VALUE, for your own use; may be repeated")
@@ -74,10 +74,10 @@ func serviceRegister(shared *kvFlags) *cobra.Command {
 	flags.StringVar(&f.check.TLSServerName, "check-tls-server-name", "",
 		"name that the certificate must have (default: the host)")
 	flags.BoolVar(&f.check.TLSSkipVerify, "check-tls-skip-verify", false, "accept any certificate")
-	flags.DurationVar(&f.check.TTL, "check-ttl", 0, "critical unless 'konsul service check NAME ttl' runs this often")
-	flags.DurationVar(&f.check.Interval, "check-interval", 0,
+	DurationVar(flags, &f.check.TTL, "check-ttl", 0, "critical unless 'konsul service check NAME ttl' runs this often")
+	DurationVar(flags, &f.check.Interval, "check-interval", 0,
 		"how often the HTTP, TCP and gRPC checks run (default 10s)")
-	flags.DurationVar(&f.check.Timeout, "check-timeout", 0, "how long they wait for a response (default 5s)")
+	DurationVar(flags, &f.check.Timeout, "check-timeout", 0, "how long they wait for a response (default 5s)")
 	flags.BoolVar(&f.keepAlive, "keep-alive", false, "keep running, send heartbeats, and deregister when interrupted")
 	return cmd
 }

@@ -55,12 +55,12 @@ func sessionCreate(f *kvFlags) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().DurationVar(&spec.TTL, "ttl", 0,
+	DurationVar(cmd.Flags(), &spec.TTL, "ttl", 0,
 		"how long it lives without being renewed (default: until it is destroyed)")
 	cmd.Flags().StringVar(&spec.Name, "name", "", "a human-readable name")
 	cmd.Flags().StringVar(&behavior, "behavior", string(client.ReleaseKeys),
 		"what happens to its keys when it ends: release or delete")
-	cmd.Flags().DurationVar(&spec.LockDelay, "lock-delay", 0,
+	DurationVar(cmd.Flags(), &spec.LockDelay, "lock-delay", 0,
 		"how long nobody can acquire its keys after it is lost (default 15s)")
 	CompleteValues(cmd, "behavior", "release", "delete")
 	return cmd
