@@ -29,11 +29,18 @@ func Space(dir string) (total, free, files int64, err error) {
 	if err := unix.Statfs(dir, &st); err != nil {
 		return 0, 0, 0, fmt.Errorf("measuring free space of %s: %w", dir, err)
 	}
+	total, free, files = spaceOf(&st)
+	return total, free, files, nil
+}
+
+// spaceOf counts blocks in Frsize. Bsize is the best size of a transfer, which is 256 times as
+// large on a bind mount of Docker Desktop.
+func spaceOf(st *unix.Statfs_t) (total, free, files int64) {
 	files = math.MaxInt64
 	if st.Files > 0 {
 		files = int64(st.Ffree)
 	}
-	return int64(st.Blocks) * st.Bsize, int64(st.Bavail) * st.Bsize, files, nil
+	return int64(st.Blocks) * st.Frsize, int64(st.Bavail) * st.Frsize, files
 }
 
 // FileUsage returns the disk usage of a file in bytes: its blocks, not its length.
