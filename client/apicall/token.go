@@ -11,8 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/neogan74/konsul/internal/bounded"
 	"github.com/neogan74/konsul/internal/clock/sleep"
+	"github.com/neogan74/konsul/internal/textfile"
 )
 
 const (
@@ -94,7 +94,7 @@ func (f *TokenFile) Read() (string, error) {
 	if f.path == "" || (last != "" && !IsRegularFile(f.path)) {
 		return last, nil
 	}
-	text, err := bounded.ReadFile(f.path, bounded.Secret)
+	text, err := textfile.Read(f.path, textfile.Secret)
 	secret := strings.TrimSpace(string(text))
 	if err == nil && secret != "" && !strings.ContainsAny(secret, "\r\n") {
 		f.secret.Store(&secret)

@@ -18,8 +18,8 @@ import (
 
 	"github.com/neogan74/konsul/client/apicall"
 	"github.com/neogan74/konsul/client/wire"
-	"github.com/neogan74/konsul/internal/bounded"
 	"github.com/neogan74/konsul/internal/security/pemfile"
+	"github.com/neogan74/konsul/internal/textfile"
 )
 
 // The names of the variables.
@@ -59,7 +59,7 @@ func (s Setting) or(variable string) Setting {
 // readFile returns the content of the file that s names. The error omits the value of a variable,
 // because a common mistake is to set it to a secret instead of the path of its file.
 func (s Setting) readFile(limit int64) ([]byte, error) {
-	content, err := bounded.ReadFile(s.value, limit)
+	content, err := textfile.Read(s.value, limit)
 	if failed, ok := errors.AsType[*fs.PathError](err); ok && !s.isFlag {
 		return nil, fmt.Errorf("%s: %s: %w; set it to the path of a readable file", s.name, failed.Op, failed.Err)
 	}
@@ -130,7 +130,7 @@ func Login(flags TokenFlags) (rule string, jwt Setting, err error) {
 
 // ReadSecret reads the secret of a token from a file with one line.
 func ReadSecret(file Setting) (string, error) {
-	text, err := file.readFile(bounded.Secret)
+	text, err := file.readFile(textfile.Secret)
 	if err != nil {
 		return "", err
 	}
@@ -188,7 +188,7 @@ func LoadTLS(authority, cert, key, serverName Setting) (*tls.Config, error) {
 	}
 	cfg := &tls.Config{MinVersion: tls.VersionTLS12, ServerName: serverName.value}
 	if authority.value != "" {
-		text, err := authority.readFile(bounded.PEM)
+		text, err := authority.readFile(textfile.PEM)
 		if err != nil {
 			return nil, err
 		}
@@ -217,11 +217,11 @@ func LoadTLS(authority, cert, key, serverName Setting) (*tls.Config, error) {
 }
 
 func loadPair(cert, key Setting) (*tls.Certificate, error) {
-	certPEM, err := cert.readFile(bounded.PEM)
+	certPEM, err := cert.readFile(textfile.PEM)
 	if err != nil {
 		return nil, err
 	}
-	keyPEM, err := key.readFile(bounded.PEM)
+	keyPEM, err := key.readFile(textfile.PEM)
 	if err != nil {
 		return nil, err
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/neogan74/konsul/cmd/konsul/internal/cli"
 	"github.com/neogan74/konsul/internal/bounded"
 	"github.com/neogan74/konsul/internal/localapi"
+	"github.com/neogan74/konsul/internal/textfile"
 )
 
 // healthCommand asks a node whether it is ready, or alive, and returns the result as its exit
@@ -139,7 +140,7 @@ func (h healthTarget) find() (localapi.Endpoint, error) {
 	}
 	file := os.Getenv("KONSUL_CONFIG")
 	// The user has not named the default file, so it is no error if only root can read it.
-	if _, err := bounded.ReadFile(h.defaultFile, bounded.Document); err == nil {
+	if _, err := bounded.ReadFile(h.defaultFile, textfile.Document); err == nil {
 		file = cmp.Or(file, h.defaultFile)
 	}
 	return configuredEndpoint(file)
@@ -155,8 +156,8 @@ func ownTLS(certFile, keyFile string) *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS12, InsecureSkipVerify: true,
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
-			cert, certErr := bounded.ReadFile(certFile, bounded.PEM)
-			key, keyErr := bounded.ReadFile(keyFile, bounded.PEM)
+			cert, certErr := textfile.Read(certFile, textfile.PEM)
+			key, keyErr := textfile.Read(keyFile, textfile.PEM)
 			pair, err := tls.X509KeyPair(cert, key)
 			return &pair, cmp.Or(certErr, keyErr, err)
 		},

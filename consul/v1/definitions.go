@@ -16,6 +16,7 @@ import (
 	"github.com/neogan74/konsul/internal/bounded"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/spelling"
+	"github.com/neogan74/konsul/internal/textfile"
 	"github.com/neogan74/konsul/service/convert"
 	"github.com/neogan74/konsul/service/registry"
 )
@@ -118,7 +119,7 @@ func readDefinitionFile(name string) ([]byte, error) {
 	case !info.Mode().IsRegular(): // opening a pipe would block
 		return nil, fmt.Errorf("%s: not a regular file", name)
 	}
-	src, err := bounded.ReadFile(name, maxDefinitionFile)
+	src, err := textfile.Read(name, maxDefinitionFile)
 	if errors.As(err, new(*bounded.TooLargeError)) {
 		return nil, fmt.Errorf("%s: the file has more than %d bytes; split it", name, maxDefinitionFile)
 	}

@@ -12,16 +12,6 @@ import (
 	"os"
 )
 
-// The limits in bytes for files that do not become a request as they are.
-const (
-	// Secret is for a token, a JWT or the keys for encryption.
-	Secret = 64 << 10
-	// Document is for a node's configuration, a policy or a login rule.
-	Document = 1 << 20
-	// PEM is for certificates or a private key. A system's authorities take about 220 KiB.
-	PEM = 4 << 20
-)
-
 // TooLargeError means that an input exceeds its limit in bytes.
 type TooLargeError struct{ Limit int64 }
 

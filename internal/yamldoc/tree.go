@@ -9,14 +9,14 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/neogan74/konsul/internal/bounded"
+	"github.com/neogan74/konsul/internal/textfile"
 )
 
 const (
 	// maxDepth bounds nesting, and with it cycles of aliases.
 	maxDepth = 32
 	// maxSize bounds a document with its aliases expanded. A node counts as its text and nodeSize.
-	maxSize  = 2 * bounded.Document
+	maxSize  = 2 * textfile.Document
 	nodeSize = 16
 )
 

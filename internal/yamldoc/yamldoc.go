@@ -17,7 +17,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/neogan74/konsul/internal/bounded"
+	"github.com/neogan74/konsul/internal/textfile"
 )
 
 // maxMemory bounds what the parser allocates for a large text, in bytes. It is enough for 500,000
@@ -38,8 +38,8 @@ func IsNull(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.ShortTag(
 
 // Parse returns the root of the only document that is not empty; nil if there is none.
 //
-// A text can take 200 times its size in memory. For one above bounded.Document, Parse gives up when
-// the process has allocated maxMemory, so the process should do nothing else meanwhile.
+// A text can take 200 times its size in memory. For one above textfile.Document, Parse gives up
+// when the process has allocated maxMemory, so the process should do nothing else meanwhile.
 func Parse(text []byte) (*yaml.Node, error) {
 	// The library copies the prefix of a %TAG into each node, so a small file could take gigabytes.
 	if tagDirective.Match(text) {
@@ -76,7 +76,7 @@ type meter struct {
 }
 
 func (m *meter) Read(p []byte) (int, error) {
-	m.isExceeded = m.text.Size() > bounded.Document && allocated()-m.start > maxMemory
+	m.isExceeded = m.text.Size() > textfile.Document && allocated()-m.start > maxMemory
 	if m.isExceeded {
 		return 0, errMemory
 	}

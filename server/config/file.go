@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/neogan74/konsul/internal/bounded"
 	"github.com/neogan74/konsul/internal/spelling"
+	"github.com/neogan74/konsul/internal/textfile"
 	"github.com/neogan74/konsul/internal/yamldoc"
 )
 
@@ -19,7 +19,7 @@ func fileLayer(path string, problems *problems) layer {
 		return l
 	}
 	source := "file " + path
-	text, err := bounded.ReadFile(path, bounded.Document)
+	text, err := textfile.Read(path, textfile.Document)
 	if err != nil {
 		problems.add(source, "--config", "%v", err)
 		return l

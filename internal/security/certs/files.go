@@ -14,10 +14,10 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/neogan74/konsul/internal/bounded"
 	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/internal/security/pemfile"
 	"github.com/neogan74/konsul/internal/security/secretfile"
+	"github.com/neogan74/konsul/internal/textfile"
 )
 
 // lookEvery is the interval at which the files, which are small, are read again.
@@ -154,7 +154,7 @@ func (f *Files) read() (contents [3][]byte, err error) {
 		if path == "" {
 			continue
 		}
-		contents[i], err = bounded.ReadFile(path, bounded.PEM)
+		contents[i], err = textfile.Read(path, textfile.PEM)
 		if err != nil {
 			return [3][]byte{}, err
 		}

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/neogan74/konsul/internal/bounded"
+	"github.com/neogan74/konsul/internal/textfile"
 )
 
 // keyFile writes a key file with the given lines.
@@ -55,7 +55,7 @@ func TestKeyFile(t *testing.T) {
 		"too short":    keyFile(t, short),
 		"repeated":     keyFile(t, a, a),
 		"too many":     keyFile(t, many...),
-		"huge":         keyFile(t, strings.Repeat("#\n", bounded.Secret)),
+		"huge":         keyFile(t, strings.Repeat("#\n", textfile.Secret)),
 		"missing":      filepath.Join(t.TempDir(), "none"),
 		"directory":    t.TempDir(),
 	} {

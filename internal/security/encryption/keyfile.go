@@ -14,7 +14,7 @@ import (
 	"os"
 	"strings"
 
-	"github.com/neogan74/konsul/internal/bounded"
+	"github.com/neogan74/konsul/internal/textfile"
 )
 
 // KeySize is the length of every key, in bytes.
@@ -84,7 +84,7 @@ func readKeyFile(path string) (*Keys, error) {
 	case info.Mode().Perm()&0o022 != 0:
 		return nil, errors.New("other users can write to it: chmod 600, or 640 for a container")
 	}
-	text, err := bounded.ReadAll(f, bounded.Secret)
+	text, err := textfile.ReadAll(f, textfile.Secret)
 	if err != nil {
 		return nil, err
 	}

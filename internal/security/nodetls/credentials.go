@@ -14,12 +14,12 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/neogan74/konsul/internal/bounded"
 	"github.com/neogan74/konsul/internal/clock/mono"
 	"github.com/neogan74/konsul/internal/outbound"
 	"github.com/neogan74/konsul/internal/security/encryption"
 	"github.com/neogan74/konsul/internal/security/pemfile"
 	"github.com/neogan74/konsul/internal/security/secretfile"
+	"github.com/neogan74/konsul/internal/textfile"
 )
 
 // Name is a DNS name in the certificate of every node. Other certificates of the same authority
@@ -168,7 +168,7 @@ func (c Config) readFiles() (*material, error) {
 	var pem [3][]byte
 	hash := sha256.New()
 	for i, path := range []string{c.Cert, c.Key, c.CA} {
-		b, err := bounded.ReadFile(path, bounded.PEM)
+		b, err := textfile.Read(path, textfile.PEM)
 		if err != nil {
 			return nil, fmt.Errorf("reading the node's certificates: %w", err)
 		}

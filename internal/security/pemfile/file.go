@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"sync"
 
-	"github.com/neogan74/konsul/internal/bounded"
+	"github.com/neogan74/konsul/internal/textfile"
 )
 
 // FirstToExpire returns the certificate in text that expires first; nil if there is none.
@@ -41,7 +41,7 @@ type File struct {
 func (f *File) Read() (Content, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	text, err := bounded.ReadFile(f.Path, bounded.PEM)
+	text, err := textfile.Read(f.Path, textfile.PEM)
 	if err != nil {
 		return f.last, err
 	}

@@ -9,7 +9,7 @@ import (
 	"os"
 	"strings"
 
-	"github.com/neogan74/konsul/internal/bounded"
+	"github.com/neogan74/konsul/internal/textfile"
 )
 
 // Check returns an error if all users have access to a file, or if its group may change it. The
@@ -36,7 +36,7 @@ func ReadToken(path string) (string, error) {
 	if err := Check(path); err != nil {
 		return "", err
 	}
-	text, err := bounded.ReadFile(path, bounded.Secret)
+	text, err := textfile.Read(path, textfile.Secret)
 	if err != nil {
 		return "", err
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/client/apicall"
 	"github.com/neogan74/konsul/client/clientenv"
-	"github.com/neogan74/konsul/internal/bounded"
+	"github.com/neogan74/konsul/internal/textfile"
 )
 
 const (
@@ -158,7 +158,7 @@ func describeRuleChange(before, after client.NamedLoginRule) string {
 }
 
 func readLoginRule(cmd *cobra.Command, path string) (rule client.LoginRule, err error) {
-	text, err := readInput(cmd, path, bounded.Document)
+	text, err := readInput(cmd, path, textfile.Document)
 	if err != nil {
 		return rule, err
 	}

@@ -12,7 +12,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/neogan74/konsul/client"
-	"github.com/neogan74/konsul/internal/bounded"
+	"github.com/neogan74/konsul/internal/textfile"
 	"github.com/neogan74/konsul/internal/yamldoc"
 )
 
@@ -107,7 +107,7 @@ func (f *kvFlags) printOldRules(cmd *cobra.Command, old client.Policy, err error
 // field is an error.
 func readRules(cmd *cobra.Command, path string) (client.Rules, error) {
 	var rules client.Rules
-	text, err := readInput(cmd, path, bounded.Document)
+	text, err := readInput(cmd, path, textfile.Document)
 	if isTooLarge(err) {
 		return rules, fmt.Errorf("%w: divide the rules among several policies", err)
 	}

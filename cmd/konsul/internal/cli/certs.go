@@ -14,8 +14,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/neogan74/konsul/internal/bounded"
 	"github.com/neogan74/konsul/internal/security/certs"
+	"github.com/neogan74/konsul/internal/textfile"
 )
 
 // The names of the files of a certificate authority.
@@ -132,9 +132,9 @@ func (f *certFlags) path(name string) string { return filepath.Join(f.dir, name)
 func (f *certFlags) issue(names []string, forClient bool, age time.Duration) (certs.Pair, error) {
 	var ca certs.Pair
 	var err error
-	ca.Cert, err = bounded.ReadFile(f.path(authorityCert), bounded.PEM)
+	ca.Cert, err = textfile.Read(f.path(authorityCert), textfile.PEM)
 	if err == nil {
-		ca.Key, err = bounded.ReadFile(f.path(authorityKey), bounded.PEM)
+		ca.Key, err = textfile.Read(f.path(authorityKey), textfile.PEM)
 	}
 	if errors.Is(err, fs.ErrNotExist) {
 		return certs.Pair{}, fmt.Errorf("there is no certificate authority in %s: "+

@@ -9,14 +9,15 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/neogan74/konsul/internal/bounded"
+	"github.com/neogan74/konsul/internal/textfile"
 )
 
-// readInput returns the content of a file, or of standard input for "-", up to a limit in bytes.
+// readInput returns the text of a file, or of standard input for "-", up to a limit in bytes.
 func readInput(cmd *cobra.Command, name string, limit int64) ([]byte, error) {
 	if name == "-" {
-		return bounded.ReadAll(cmd.InOrStdin(), limit)
+		return textfile.ReadAll(cmd.InOrStdin(), limit)
 	}
-	return bounded.ReadFile(name, limit)
+	return textfile.Read(name, limit)
 }
 
 // isTooLarge reports whether an input has exceeded its limit.

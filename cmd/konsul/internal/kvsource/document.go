@@ -15,6 +15,7 @@ import (
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/internal/backup"
 	"github.com/neogan74/konsul/internal/bounded"
+	"github.com/neogan74/konsul/internal/textfile"
 	"github.com/neogan74/konsul/internal/yamldoc"
 )
 
@@ -28,6 +29,9 @@ func (r *reader) readDocument(in io.Reader) error {
 	text, err := bounded.ReadAll(in, maxDocument)
 	if backup.HasMagic(text) {
 		return errBackup
+	}
+	if err == nil {
+		text, err = textfile.Decode(text)
 	}
 	if err != nil {
 		return err

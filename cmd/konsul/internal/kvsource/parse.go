@@ -13,20 +13,19 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/neogan74/konsul/internal/bounded"
 	"github.com/neogan74/konsul/internal/syntax"
+	"github.com/neogan74/konsul/internal/textfile"
 	"github.com/neogan74/konsul/internal/yamldoc"
 )
 
 // parse returns the root of a document; nil if it is empty.
 func parse(name string, text []byte) (*yaml.Node, error) {
-	text = bytes.TrimPrefix(text, []byte("\ufeff"))
 	// The YAML parser refuses some valid JSON, such as surrogate pairs, and accepts mistakes in it.
 	if strings.EqualFold(filepath.Ext(name), ".json") || json.Valid(text) {
 		return parseJSON(text)
 	}
 	root, err := yamldoc.Parse(text)
-	if err == nil || errors.Is(err, yamldoc.ErrSecondDocument) || len(text) > bounded.Document {
+	if err == nil || errors.Is(err, yamldoc.ErrSecondDocument) || len(text) > textfile.Document {
 		return root, err
 	}
 	// The parser's error often names the start of the enclosing block instead of the mistake.
