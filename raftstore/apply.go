@@ -67,7 +67,8 @@ func (w *writer) Apply(ctx context.Context, p Proposal) (*command.Result, error)
 	if err := command.Validate(t, m); err != nil {
 		return nil, err
 	}
-	if err := command.CheckFormat(t, m, w.Format()); err != nil {
+	format := w.Format()
+	if err := cmp.Or(command.CheckFormat(t, m, format), command.CheckNameFormat(p.StatedName, format)); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrNotReady, err)
 	}
 	data, err := p.encode(t, w.cfg.RegistryQuota)

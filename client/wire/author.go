@@ -4,13 +4,12 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"unicode"
 	"unicode/utf8"
 )
 
 const (
-	// AuthorHeader is the header in which a client states its name, in UTF-8. A node that requires
-	// tokens ignores it.
+	// AuthorHeader is the header in which a client states its name, in UTF-8 or ISO 8859-1. A node
+	// that requires tokens ignores it.
 	AuthorHeader = "X-Konsul-Author"
 	// MaxAuthorLen is the length of the longest stated name, in bytes.
 	MaxAuthorLen = 128
@@ -22,11 +21,10 @@ const (
 // CheckAuthor returns an error if a client may not state a name. The empty name is valid, and
 // states nothing. The text of the error lacks a subject, such as the name of the header.
 func CheckAuthor(name string) error {
-	unprintable := func(r rune) bool { return r == utf8.RuneError || !unicode.IsPrint(r) }
 	switch {
 	case len(name) > MaxAuthorLen:
 		return fmt.Errorf("may have at most %d bytes", MaxAuthorLen)
-	case strings.ContainsFunc(name, unprintable):
+	case !Printable(name), strings.ContainsRune(name, utf8.RuneError):
 		return errors.New("may only contain printable characters in UTF-8")
 	case name != strings.TrimSpace(name):
 		return errors.New("may not begin or end with a space")

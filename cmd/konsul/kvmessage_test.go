@@ -2,6 +2,8 @@ package main
 
 import (
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 
@@ -9,6 +11,7 @@ import (
 
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // logsMessage runs a command with -m text, and checks the message of the newest change.
@@ -57,10 +60,34 @@ func TestAnyMessageIsAccepted(t *testing.T) {
 	for text, want := range map[string]string{
 		"\n":                     "",
 		"-5 & 100% + more":       "-5 & 100% + more",
-		"a\x1b\u202e\u200db\xff": "ab\ufffd",
+		"a\x1b\u202e\ufeffb\xff": "ab\ufffd",
 		longest:                  longest,
 		longest + "!":            strings.TrimSuffix(longest, "éé") + "...",
 	} {
 		logsMessage(t, s, "", "kv put k v", text, want)
 	}
+}
+
+func TestTheLogShowsOrdinaryTextAsTyped(t *testing.T) {
+	s, _ := apitest.StartLocal(t)
+	t.Setenv("KONSUL_HTTP_ADDR", s.URL)
+	for i, text := range testkit.OrdinaryTexts {
+		t.Setenv("KONSUL_AUTHOR", text)
+		logsMessage(t, s, "", fmt.Sprintf("kv put k%d v", i), text, text)
+		log := execute(t, "", "kv", "log", fmt.Sprint("k", i)).stdout
+		require.Contains(t, log, "by "+text+" (unverified)")
+		require.Contains(t, log, "    "+text+"\n")
+	}
+}
+
+func TestAnEarlierNodeThatRefusesAJoinerGetsAdvice(t *testing.T) {
+	earlier := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		w.WriteHeader(http.StatusBadRequest)
+		fmt.Fprint(w, `{"code":"bad_request","error":"message must be at most 256 bytes of printable UTF-8"}`)
+	}))
+	defer earlier.Close()
+	o := execute(t, "", "kv", "put", "k", "v", "--http-addr", earlier.URL, "-m", "🧑\u200d💻")
+	require.Equal(t, 2, o.code)
+	require.Contains(t, o.stderr, "upgrade it, or remove U+200D from -m")
 }

@@ -2,6 +2,7 @@ package command
 
 import (
 	"fmt"
+	"unicode"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
@@ -35,6 +36,25 @@ func CheckFormat(t Type, m proto.Message, format uint32) error {
 	return checkParts(m.ProtoReflect(), format)
 }
 
+// CheckNameFormat is CheckFormat for Header.StatedName.
+func CheckNameFormat(name string, format uint32) error {
+	return checkCharacters("a stated name", name, unicode.IsPrint, format)
+}
+
+// checkCharacters refuses a text that a leader with only the first format would refuse.
+func checkCharacters(what, text string, inFirst func(rune) bool, format uint32) error {
+	if format >= logformat.V7 {
+		return nil
+	}
+	for _, r := range text {
+		if !inFirst(r) {
+			what = fmt.Sprintf("%s with the character %U", what, r)
+			return &FormatError{What: what, Needs: logformat.V7, Have: format}
+		}
+	}
+	return nil
+}
+
 func needs(d protoreflect.Descriptor, format uint32) error {
 	if d == nil {
 		return nil // a value that no version knows: Validate refuses it
@@ -47,6 +67,15 @@ func needs(d protoreflect.Descriptor, format uint32) error {
 
 // checkParts looks at every field that is set, at any depth.
 func checkParts(m protoreflect.Message, format uint32) (err error) {
+	switch m := m.Interface().(type) {
+	case *Txn:
+		err = checkCharacters("a message", m.GetMessage(), unicode.IsGraphic, format)
+	case *Header:
+		err = CheckNameFormat(m.GetStatedName(), format)
+	}
+	if err != nil {
+		return err
+	}
 	m.Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
 		err = needs(f, format)
 		if err != nil {

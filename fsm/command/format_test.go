@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/neogan74/konsul/internal/logformat"
@@ -124,6 +125,30 @@ func TestALaterFormatIsNotProposed(t *testing.T) {
 		}
 		if err := CheckEntry(b, logformat.Newest); err != nil {
 			t.Errorf("%s in a log of its format: %v", name, err)
+		}
+	}
+}
+
+func TestJoinersInAMessageOrANameNeedFormat7(t *testing.T) {
+	const text = "🧑\u200d💻"
+	for _, c := range []struct {
+		header  *Header
+		message proto.Message
+	}{
+		{unrestricted, &Txn{Message: text}},
+		{&Header{Operator: true, StatedName: text}, &Txn{}},
+	} {
+		b, err := Encode(c.header, TypeOf(c.message), c.message)
+		if err != nil {
+			t.Fatal(err)
+		}
+		var refused *FormatError
+		err = CheckEntry(b, logformat.First)
+		if !errors.As(err, &refused) || !strings.Contains(refused.What, "U+200D") {
+			t.Errorf("%v in the first format: %v", c, err)
+		}
+		if err := CheckEntry(b, logformat.V7); err != nil {
+			t.Errorf("%v in format 7: %v", c, err)
 		}
 	}
 }

@@ -5,11 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"unicode"
 	"unicode/utf8"
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
@@ -83,8 +83,7 @@ func (m *Txn) IsPart() bool { return m.Change != 0 || m.More }
 // CheckMessage returns an *InvalidError unless s can be the message of a transaction. Others read
 // it in a list of changes, where a line break or a change of direction could forge a row.
 func CheckMessage(s string) error {
-	unprintable := func(r rune) bool { return !unicode.IsGraphic(r) }
-	if len(s) > MaxMessageLen || !utf8.ValidString(s) || strings.ContainsFunc(s, unprintable) {
+	if len(s) > MaxMessageLen || !wire.Printable(s) {
 		problem := fmt.Sprintf("must be at most %d bytes of printable UTF-8", MaxMessageLen)
 		return &InvalidError{Field: "message", Problem: problem}
 	}

@@ -49,7 +49,7 @@ func TestAnInvalidStatedNameChangesNothing(t *testing.T) {
 	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	longest := strings.Repeat("n", wire.MaxAuthorLen)
-	for _, name := range []string{longest + "n", "a\tb", "a\u202eb", "a\u2028b", "a\u009bb", "Zo\xeb"} {
+	for _, name := range []string{longest + "n", "a\tb", "a\u202eb", "a\u2028b", "a\u009bb", "a\x9bb"} {
 		s.Put("/kv/k", "v", wire.AuthorHeader, name).Want(400, "bad_request")
 		_, err := client.New(client.Config{Author: name})
 		require.ErrorContains(t, err, "Config.Author")
@@ -101,4 +101,13 @@ func TestARepeatedRollbackFindsTheWriteOfItsStatedName(t *testing.T) {
 	written := rollBack("ann")
 	require.Equal(t, written, rollBack("ann"))
 	require.NotEqual(t, written, rollBack("bob"))
+}
+
+func TestAStatedNameMayBeInLatin1(t *testing.T) {
+	t.Parallel()
+	s, _ := apitest.StartLocal(t)
+	s.Put("/kv/k", "v", wire.AuthorHeader, "Zo\xeb").Want(200)
+	require.Equal(t, "Zoë (unverified)", s.Get("/kv/k").Want(200).String("author"))
+	// The limit is that of the stored name.
+	s.Put("/kv/k", "v", wire.AuthorHeader, strings.Repeat("\xeb", wire.MaxAuthorLen)).Want(400, "bad_request")
 }

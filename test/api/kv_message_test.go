@@ -13,6 +13,7 @@ import (
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/service"
 )
@@ -154,4 +155,29 @@ func TestAWriteWithAMessageSharesNoEntry(t *testing.T) {
 		}
 		require.Equal(t, map[string]string{"plain": "", "blank": "", "a": "for a", "b": "for b"}, messages)
 	})
+}
+
+func TestOrdinaryTextIsStoredAsMessageAndAuthor(t *testing.T) {
+	t.Parallel()
+	s, _ := apitest.StartLocal(t)
+	for _, text := range testkit.OrdinaryTexts {
+		c, err := client.New(client.Config{Addresses: []string{s.URL}, Author: text})
+		require.NoError(t, err)
+		txn := `{"then":[{"op":"add","key":"k","delta":1}],"message":"` + text + `"}`
+		for _, write := range []func(){
+			func() { s.Put("/kv/k?message="+url.QueryEscape(text), "1", wire.AuthorHeader, text).Want(200) },
+			func() { s.Post("/txn", txn, wire.AuthorHeader, text).Want(200) },
+			func() { s.Post("/bulk", `{"ops":[{"op":"txn","txn":`+txn+`}]}`, wire.AuthorHeader, text).Want(200) },
+			func() {
+				_, err := c.Put(t.Context(), "k", []byte("2"), client.Message(text))
+				require.NoError(t, err)
+			},
+		} {
+			s.Put("/kv/k", "0").Want(200)
+			write()
+			require.Equal(t, text, s.LastMessage())
+			require.Equal(t, text+wire.UnverifiedSuffix, s.Get("/kv/k").String("author"))
+		}
+		c.CloseIdleConnections()
+	}
 }

@@ -248,7 +248,7 @@ func (c *client) message() string {
 	if c.rand.IntN(4) > 0 {
 		return ""
 	}
-	return pick(c.rand, "deploy", "repair")
+	return pick(c.rand, "deploy", "repair 🧑\u200d💻")
 }
 
 // randomOps returns the operations of a branch. One of them writes a unique value.

@@ -25,7 +25,7 @@ const ManagementSecret = "management"
 var authors = []string{"alice", "bob"}
 
 // statedNames are the names that clients state. A world that requires tokens must ignore them.
-var statedNames = []string{"", "alice", "Zoë Li"}
+var statedNames = []string{"", "alice", "Zoë\u00a0Li"}
 
 // changingAuthor is the name of a token that changes while a crowd writes with it.
 const changingAuthor = "carol"

@@ -249,7 +249,7 @@ func printTokens(out io.Writer, tokens []client.Token) error {
 		}
 		rows = append(rows, []string{
 			t.ID, dash(readable([]byte(t.Name))), dash(strings.Join(t.Policies, ", ")), expires,
-			timeAndAuthor(t.LastChange), readable([]byte(t.Description)),
+			timeAndAuthor(t.LastChange), prose(t.Description),
 		})
 	}
 	return table(out, rows)
@@ -260,7 +260,7 @@ func timeAndAuthor(last client.LastChange) string {
 	if last.Time.IsZero() {
 		return "-"
 	}
-	return last.Time.UTC().Format(time.RFC3339) + " by " + dash(readable([]byte(last.Author)))
+	return last.Time.UTC().Format(time.RFC3339) + " by " + dash(prose(last.Author))
 }
 
 func tokenGet(f *kvFlags) *cobra.Command {

@@ -27,7 +27,7 @@ func Execute(ctx context.Context, root *cobra.Command, args []string) int {
 	root.SetOut(stdout)
 	root.SetErr(stderr)
 	root.SetArgs(args)
-	err := root.ExecuteContext(ctx)
+	err := withMessageAdvice(root.ExecuteContextC(ctx))
 	if err == nil {
 		return 0
 	}

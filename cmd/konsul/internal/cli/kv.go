@@ -123,7 +123,7 @@ func printEntry(out io.Writer, e client.Entry) error {
 		rows = append(rows, []string{"time", wire.FormatTime(e.Time)})
 	}
 	if e.Author != "" {
-		rows = append(rows, []string{"author", readable([]byte(e.Author))})
+		rows = append(rows, []string{"author", prose(e.Author)})
 	}
 	return table(out, rows)
 }

@@ -96,7 +96,7 @@ func printDifferences(out io.Writer, all []client.Difference, hidesStored bool) 
 			title += "  " + wire.FormatTime(d.Time)
 		}
 		if d.Author != "" {
-			title += "  by " + readable([]byte(d.Author))
+			title += "  by " + prose(d.Author)
 		}
 		details := entryDiffHiding(d.Before, d.After, hidesStored)
 		if _, err := io.WriteString(w, title+"\n"+details); err != nil {

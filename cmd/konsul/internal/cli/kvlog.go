@@ -156,7 +156,7 @@ func (f *logFlags) printLog(cmd *cobra.Command, c *client.Client) error {
 func changeHeader(e client.LogEntry) string {
 	header := "change " + number(e.Name()) + "  " + timeCell(e.Time)
 	if e.Author != "" {
-		header += "  by " + readable([]byte(e.Author))
+		header += "  by " + prose(e.Author)
 	}
 	if e.Undoes != 0 {
 		header += "  undo of " + number(e.Undoes)
@@ -174,7 +174,7 @@ func changeHeader(e client.LogEntry) string {
 		header += "  (before the history)"
 	}
 	if e.Message != "" {
-		header += "\n    " + readable([]byte(e.Message))
+		header += "\n    " + prose(e.Message)
 	}
 	return header + "\n"
 }

@@ -39,7 +39,7 @@ func (h *logHeaders) separator() string {
 func logEventText(e client.LogEvent) string {
 	header := "event " + number(e.Index) + "  " + timeCell(e.Time)
 	if e.Author != "" {
-		header += "  by " + readable([]byte(e.Author))
+		header += "  by " + prose(e.Author)
 	}
 	return header + "\n" + e.Summary() + "\n"
 }

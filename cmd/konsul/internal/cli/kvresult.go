@@ -113,13 +113,13 @@ func describeLastChange(d client.Difference) string {
 	}
 	text := "change " + number(d.Index)
 	if d.Author != "" {
-		text += " by " + readable([]byte(d.Author))
+		text += " by " + prose(d.Author)
 	}
 	if d.Undoes > 0 {
 		text += ", the undo of " + number(d.Undoes)
 	}
 	if d.Message != "" {
-		text += ": " + readable([]byte(d.Message))
+		text += ": " + prose(d.Message)
 	}
 	return text
 }

@@ -149,7 +149,7 @@ func (f eventFormat) write(out io.Writer, change client.Change, asJSON bool) err
 	for _, event := range change.Events {
 		lines = fmt.Appendf(lines, "%d  ", change.Index)
 		if !event.Time.IsZero() { // the events of services have none
-			lines = fmt.Appendf(lines, "%s  %s  ", wire.FormatTime(event.Time), dash(readable([]byte(event.Author))))
+			lines = fmt.Appendf(lines, "%s  %s  ", wire.FormatTime(event.Time), dash(prose(event.Author)))
 		}
 		lines = fmt.Appendf(lines, "%s  %s\n", event.Type, f.text(event))
 	}

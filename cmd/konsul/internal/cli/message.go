@@ -1,11 +1,14 @@
 package cli
 
 import (
+	"errors"
+	"fmt"
 	"strings"
 	"unicode"
 
 	"github.com/spf13/cobra"
 
+	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/client/wire"
 )
 
@@ -41,8 +44,23 @@ func (f *messageFlag) String() string { return string(*f) }
 func (*messageFlag) Type() string { return "string" }
 
 func dropUnprintable(r rune) rune {
-	if !unicode.IsGraphic(r) {
+	if wire.IsUnprintable(r) {
 		return -1
 	}
 	return r
+}
+
+// withMessageAdvice adds advice to the error of a command if an earlier version of the node would
+// refuse its message. That node's error does not name the character.
+func withMessageAdvice(cmd *cobra.Command, err error) error {
+	flag := cmd.Flags().Lookup("message")
+	if flag == nil || !errors.Is(err, client.ErrBadRequest) {
+		return err
+	}
+	for _, r := range flag.Value.String() {
+		if !unicode.IsGraphic(r) {
+			return fmt.Errorf("%w; if the node is older than this command, upgrade it, or remove %U from -m", err, r)
+		}
+	}
+	return err
 }

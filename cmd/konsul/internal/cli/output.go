@@ -9,6 +9,8 @@ import (
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/neogan74/konsul/client/wire"
 )
 
 // printJSON writes one document on one line.
@@ -52,8 +54,16 @@ func table(w io.Writer, rows [][]string) error {
 	return out.Flush()
 }
 
-// readable returns printable text unchanged and quotes everything else, so that the output has no
-// line breaks or control characters.
+// prose returns a message, an author or a description as it was typed, unless it is unprintable.
+func prose(text string) string {
+	if !wire.Printable(text) {
+		return strconv.Quote(text)
+	}
+	return text
+}
+
+// readable returns a key or a name unchanged if all of it is visible, and otherwise quotes it. So
+// the output has no control characters, and shows what a user must type.
 func readable(b []byte) string {
 	// A leading quote would look like quoted text, and a space at either end would be invisible.
 	ambiguous := len(b) > 0 && (b[0] == '"' || b[0] == ' ' || b[len(b)-1] == ' ')

@@ -12,6 +12,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/mattn/go-isatty"
+
+	"github.com/neogan74/konsul/client/wire"
 )
 
 // IsTerminal reports whether file is a terminal.
@@ -34,6 +36,8 @@ type escapingWriter struct {
 	mu sync.Mutex
 	// partial has the first bytes of a character that the next write may complete.
 	partial []byte
+	// previous is the last character that was shown.
+	previous rune
 }
 
 // escapeOnTerminal returns an escapingWriter for a terminal, and w itself for a pipe or a file.
@@ -64,7 +68,11 @@ func (e *escapingWriter) Write(p []byte) (int, error) {
 		end++
 	}
 	e.partial = []byte(text[end:])
-	_, err := io.WriteString(e.terminal, escapeControls(text[:end]))
+	shown := escapeAfter(e.previous, text[:end])
+	if shown != "" {
+		e.previous, _ = utf8.DecodeLastRuneInString(shown)
+	}
+	_, err := io.WriteString(e.terminal, shown)
 	if err != nil {
 		return 0, err
 	}
@@ -81,18 +89,24 @@ func (e *escapingWriter) flush() {
 
 // escapeControls replaces invalid UTF-8, and the characters that a terminal would interpret or
 // hide, with escapes such as \x1b. It keeps tabs and newlines.
-func escapeControls(text string) string {
+func escapeControls(text string) string { return escapeAfter(0, text) }
+
+// escapeAfter is escapeControls for a text that follows a character. Invisible characters such as
+// joiners belong to emoji and to other scripts. After ASCII they are stray, so they are escaped.
+func escapeAfter(previous rune, text string) string {
 	if !strings.ContainsFunc(text, func(r rune) bool { return r > '~' || (r < ' ' && r != '\t' && r != '\n') }) {
 		return text
 	}
 	var out strings.Builder
 	for char := range strings.SplitSeq(text, "") {
 		r, _ := utf8.DecodeRuneInString(char)
-		valid := utf8.ValidString(char)
+		stray := previous < utf8.RuneSelf && unicode.Is(unicode.Cf, r)
+		previous = 0 // an escape is ASCII
 		switch {
-		case valid && unicode.IsGraphic(r), r == '\t', r == '\n':
+		case wire.Printable(char) && !stray, r == '\t', r == '\n':
 			out.WriteString(char)
-		case !valid, r < ' ':
+			previous = r
+		case !utf8.ValidString(char), r < ' ':
 			out.WriteString(strings.Trim(strconv.Quote(char), `"`))
 		default: // JSON can have these characters, and must stay valid
 			for _, unit := range utf16.AppendRune(nil, r) {
