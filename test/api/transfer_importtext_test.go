@@ -3,26 +3,30 @@ package api_test
 import (
 	"strings"
 	"testing"
-	"unicode/utf16"
+
+	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/api/apitest"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
-// Documents as editors on Windows save them.
-func TestImportOfMarkedText(t *testing.T) {
+// curl sends a file as its editor has saved it.
+func TestABodyOfJSONMayHaveEveryFormOfText(t *testing.T) {
 	t.Parallel()
 	s, _ := apitest.StartLocal(t)
-	const doc = `{"kv":{"a":"é"}}`
-	s.Post("/import", "\ufeff"+doc).Want(200)
-	if v := s.Get("/kv/a").Want(200).String("value"); v != "é" {
-		t.Errorf("the value is %q", v)
-	}
-	wide := []byte{0xff, 0xfe}
-	for _, u := range utf16.Encode([]rune(doc)) {
-		wide = append(wide, byte(u), byte(u>>8))
-	}
-	if a := s.Post("/import", string(wide)).Want(400, "bad_request"); !strings.Contains(a.String("error"), "UTF-16") {
-		t.Errorf("it says %s", a.Body)
+	for path, doc := range map[string]string{
+		"/import": `{"kv":{"a":"é"}}`,
+		"/txn":    `{"then":[{"op":"set","key":"a","value":"é"}]}`,
+		"/kv/a":   `{"value":"é"}`,
+	} {
+		for form, body := range testkit.TextForms(doc + "\n") {
+			s.Put("/kv/a", "old").Want(200)
+			s.Post(path, body).Want(200)
+			require.Equal(t, "é", s.Get("/kv/a").Want(200).String("value"), "%s with %s", path, form)
+		}
+		latin1 := "\ufeff" + strings.Replace(doc, "é", "\xe9", 1)
+		a := s.Post(path, latin1).Want(400, "bad_request")
+		require.Regexp(t, "line 1.*save it as UTF-8", a.String("error"))
 	}
 	s.Post("/import", "").Want(400, "bad_request")
 	s.Post("/import", "{}").Want(200)

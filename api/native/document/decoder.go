@@ -11,6 +11,7 @@ import (
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/snapshot"
+	"github.com/neogan74/konsul/internal/textfile"
 	"github.com/neogan74/konsul/service/apierror"
 )
 
@@ -25,17 +26,27 @@ const (
 // decoder reads a document of any length with the memory of its largest record.
 type decoder struct {
 	*jsontext.Decoder
-	in *bufio.Reader
+	in io.Reader
 	// size and lines count the bytes and the line ends that the JSON decoder has got.
 	size  int64
 	lines int
 }
 
-func newDecoder(body io.Reader) *decoder {
-	d := &decoder{in: bufio.NewReaderSize(body, bodyBuffer)}
+// newDecoder explains gzip, which would otherwise be reported as a wrong first character.
+func newDecoder(body io.Reader) (*decoder, error) {
+	in := bufio.NewReaderSize(body, bodyBuffer)
+	switch head, err := in.Peek(2); {
+	case err != nil && !errors.Is(err, io.EOF):
+		return nil, err
+	case string(head) == "\x1f\x8b" && snapshot.IsConsul(in):
+		return nil, apierror.BadRequest("%s", snapshot.ConsulAdvice)
+	case string(head) == "\x1f\x8b":
+		return nil, apierror.BadRequest("the document is compressed: unpack it with gunzip")
+	}
+	d := &decoder{in: textfile.NewReader(in)}
 	// The library would remember all names to find duplicates.
 	d.Decoder = jsontext.NewDecoder(d, jsontext.AllowDuplicateNames(true))
-	return d
+	return d, nil
 }
 
 // Read implements io.Reader for the JSON decoder, which has no limit of its own.
@@ -46,29 +57,10 @@ func (d *decoder) Read(p []byte) (int, error) {
 	n, err := d.in.Read(p[:min(len(p), readAhead)])
 	d.size += int64(n)
 	d.lines += bytes.Count(p[:n], []byte{'\n'})
-	return n, err
-}
-
-// skipByteOrderMark skips the mark that some editors on Windows write. It explains UTF-16 and
-// gzip, which would otherwise be reported as a wrong first character.
-func (d *decoder) skipByteOrderMark() error {
-	head, err := d.in.Peek(3)
-	switch {
-	case err != nil && !errors.Is(err, io.EOF):
-		return err
-	case bytes.HasPrefix(head, []byte{0xff, 0xfe}), bytes.HasPrefix(head, []byte{0xfe, 0xff}):
-		return apierror.BadRequest("the document is UTF-16: " +
-			"convert it to UTF-8, for instance with iconv -f UTF-16 -t UTF-8")
-	case bytes.HasPrefix(head, []byte{0x1f, 0x8b}):
-		if snapshot.IsConsul(d.in) {
-			return apierror.BadRequest("%s", snapshot.ConsulAdvice)
-		}
-		return apierror.BadRequest("the document is compressed: unpack it with gunzip")
-	case string(head) == "\ufeff":
-		_, err = d.in.Discard(len(head))
-		return err
+	if errors.Is(err, textfile.ErrInvalid) {
+		err = apierror.BadRequest("%v", err)
 	}
-	return nil
+	return n, err
 }
 
 // position is a place in the document. Lines count from 1, and bytes from 0.

@@ -35,7 +35,11 @@ func (h handlers) importData(r *api.Request) error {
 		return api.Unsupported("content encoding %q is not supported", enc)
 	}
 	parse := func(ctx context.Context, im *transfer.Importer) error {
-		p := parser{decoder: newDecoder(r.LongBody(ctx)), im: im}
+		d, err := newDecoder(r.LongBody(ctx))
+		if err != nil {
+			return err
+		}
+		p := parser{decoder: d, im: im}
 		return p.locate(r.Context(), p.document())
 	}
 	out, err := h.svc.Transfer.Import(r.Context(), r.Caller(), o, parse)
@@ -91,9 +95,6 @@ type parser struct {
 }
 
 func (p *parser) document() error {
-	if err := p.skipByteOrderMark(); err != nil {
-		return err
-	}
 	sections := map[string]func() error{
 		sectionKeys:       p.key,
 		sectionBinaryKeys: p.binaryKey,
