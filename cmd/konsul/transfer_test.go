@@ -111,7 +111,7 @@ func TestImportConsulsExport(t *testing.T) {
 		{`[{"key":"a","value":"eA=="}`, "reading the data to send: the array of keys is not complete"},
 		{`[{"key":"a","valeu":"eA=="}]`, `unknown field "valeu"`},
 		{`[{"key":"a","value":"eA==","Key":"b"}]`, "duplicate"},
-		{"[{\"key\":\"\xff\"}]", "invalid UTF-8"},
+		{"[{\"key\":\"\xff\"}]", "save it as UTF-8"},
 		{`[] []`, "unexpected data after the array"},
 		{`[{"key":"a","value":"eA=="},{"key":"","value":"eA=="}]`, "line 2"},
 	} {

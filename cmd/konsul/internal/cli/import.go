@@ -15,6 +15,8 @@ type fileImport struct {
 	kvFlags
 	options client.ImportOptions
 	yes     bool
+	// leased counts the keys of a dump of etcd that are left out.
+	leased int
 }
 
 func importCommand() *cobra.Command {
@@ -24,11 +26,13 @@ func importCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "import FILE|-",
 		Short: "Read keys and services from JSON",
-		Long: "Import a file that `konsul export` or `consul kv export` has written. The\n" +
-			"command checks the whole file, and counts the keys that it would create and\n" +
-			"overwrite. It asks for confirmation on a terminal, writes the keys that differ\n" +
-			"as one change, and prints an undo command. The undo does not revert services\n" +
-			"and nodes.\n\n" +
+		Long: "Import a file that `konsul export`, `consul kv export` or\n" +
+			etcdCommand + " has written. The command checks the whole\n" +
+			"file, and counts the keys that it would create and overwrite. It asks for\n" +
+			"confirmation on a terminal, writes the keys that differ as one change, and\n" +
+			"prints an undo command. The undo does not revert services and nodes.\n\n" +
+			"Keys that have a lease in etcd are named and left out, because the file does\n" +
+			"not say when a lease ends.\n\n" +
 			"If the file is invalid, or has no key with --prefix, nothing is written and the\n" +
 			"exit status is 2. If another client changes one of its keys during the prompt,\n" +
 			"nothing is written and the status is 1. --partial writes the other keys.\n\n" +
@@ -59,6 +63,7 @@ func importCommand() *cobra.Command {
 				i.yes = true // the keyboard has the document
 			}
 			source := newImportSource(in, cmd.ErrOrStderr())
+			source.leased.prefix = []byte(o.Prefix)
 			return i.stream(cmd, name, func(c *client.Client) error { return i.execute(cmd, c, name, source) })
 		},
 	}
@@ -92,9 +97,13 @@ func (i *fileImport) execute(cmd *cobra.Command, c *client.Client, name string, 
 				return client.ImportResult{}, nil // a plan would use the stream up
 			}
 			source.endWith(cmd.Context())
-			defer source.meter.done()
 			o.DryRun = dryRun
 			result, err := c.Backups().Import(cmd.Context(), source, o)
+			source.meter.done()
+			if i.leased == 0 && source.leased.count > 0 { // once, and before the prompt
+				i.leased = source.leased.count
+				fmt.Fprintln(cmd.ErrOrStderr(), &source.leased)
+			}
 			if errors.Is(err, client.ErrBadRequest) && result.Keys+result.Skipped == 0 {
 				hintPattern(cmd, o.Prefix)
 			}
@@ -127,7 +136,7 @@ func (i *fileImport) report(cmd *cobra.Command, r client.ImportResult) error {
 	doc := map[string]any{
 		"kv": r.Keys, "services": r.Services, "skipped": r.Skipped, "nodes": r.Nodes, "from": r.From,
 		"created": r.Created, "updated": r.Updated, "unchanged": r.Unchanged, "updated_services": r.UpdatedServices,
-		"conflicts": r.Conflicts, "withheld": r.Withheld,
+		"conflicts": r.Conflicts, "withheld": r.Withheld, "leased": i.leased,
 		"updated_keys": r.UpdatedKeys, "conflict_keys": r.ConflictKeys,
 	}
 	addUndo(cmd, doc, r.Indexes, r.LastIndex)

@@ -1,21 +1,16 @@
 package cli
 
 import (
-	"bufio"
 	"bytes"
 	"context"
-	"encoding/json"
 	"encoding/json/jsontext"
-	jsonv2 "encoding/json/v2"
 	"errors"
-	"fmt"
 	"io"
-	"io/fs"
 	"os"
+	"slices"
 
-	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/client/wire"
-	"github.com/neogan74/konsul/internal/bounded"
+	"github.com/neogan74/konsul/internal/textfile"
 )
 
 // importSource is the input of an import in the format of /import, and shows the progress.
@@ -25,6 +20,7 @@ type importSource struct {
 	// isFile is set if the input can be read twice.
 	isFile bool
 	meter  *gauge
+	leased leasedKeys
 }
 
 // newImportSource reads a file or a stream. Standard input can be either.
@@ -55,12 +51,9 @@ func (s *importSource) endWith(ctx context.Context) {
 }
 
 // Read implements io.Reader.
-func (s *importSource) Read(p []byte) (n int, err error) {
+func (s *importSource) Read(p []byte) (int, error) {
 	if s.document == nil {
-		s.document, err = importDocument(io.TeeReader(s.in, s.meter))
-		if err != nil {
-			return 0, err
-		}
+		s.document = s.open()
 	}
 	return s.document.Read(p)
 }
@@ -74,152 +67,21 @@ func (s *importSource) Seek(offset int64, whence int) (int64, error) {
 	return s.in.(*os.File).Seek(offset, whence)
 }
 
-// importDocument returns the document in r in the format of /import. A JSON array is the output of
-// `consul kv export`, and is translated while it is read. Everything else is passed on as it is.
-func importDocument(r io.Reader) (io.Reader, error) {
-	in := bufio.NewReader(r)
-	head, err := in.Peek(3)
-	if bytes.Equal(head, []byte("\xef\xbb\xbf")) { // a byte order mark
-		_, err = in.Discard(len(head))
+// open returns the document. An export of Consul or etcd is translated while it is read. All other
+// input goes to the node as it is, which also explains what is wrong with it.
+func (s *importSource) open() io.Reader {
+	var head bytes.Buffer
+	in := io.TeeReader(s.in, s.meter)
+	start := jsontext.NewDecoder(textfile.NewReader(io.TeeReader(io.LimitReader(in, wire.MaxImportRecordBytes), &head)))
+	first, _ := start.ReadToken() // the next reader of in gets the error again
+	kind := first.Kind()
+	second, _ := start.ReadToken()
+	in = io.MultiReader(&head, in)
+	switch {
+	case kind == '[':
+		return newConsulExport(in)
+	case kind == '{' && second.Kind() == '"' && slices.Contains(etcdFields, second.String()):
+		return newEtcdDump(in, &s.leased)
 	}
-	for err == nil || errors.Is(err, io.EOF) {
-		var c byte
-		c, err = in.ReadByte()
-		if err != nil {
-			break
-		}
-		if bytes.IndexByte([]byte(" \t\r\n"), c) >= 0 {
-			continue
-		}
-		err = in.UnreadByte()
-		if err == nil && c == '[' {
-			records := &bounded.Records{In: in, Limit: wire.MaxImportRecordBytes}
-			return &consulExport{records: records, in: jsontext.NewDecoder(records)}, nil
-		}
-		break
-	}
-	if err != nil && !errors.Is(err, io.EOF) {
-		return nil, err
-	}
-	return in, nil
-}
-
-// consulExport translates the output of `consul kv export` to a document for /import. Each key gets
-// a line of its own, so the line in an error is the number of the key.
-type consulExport struct {
-	records *bounded.Records
-	in      *jsontext.Decoder
-	out     bytes.Buffer
-	count   int
-	begun   bool
-	ended   bool
-}
-
-// invalidExportError means that the input is not a valid output of `consul kv export`.
-type invalidExportError struct{ error }
-
-// isReadError reports whether err comes from the file or pipe, and not from its content.
-func isReadError(err error) bool {
-	_, ok := errors.AsType[*fs.PathError](err)
-	return ok
-}
-
-// Read implements io.Reader.
-func (x *consulExport) Read(p []byte) (int, error) {
-	for x.out.Len() == 0 {
-		if x.ended {
-			return 0, io.EOF
-		}
-		x.records.Next()
-		err := x.next()
-		if isReadError(err) {
-			return 0, err
-		}
-		if err != nil {
-			return 0, invalidExportError{err}
-		}
-	}
-	return x.out.Read(p)
-}
-
-// next translates the next element of the array.
-func (x *consulExport) next() error {
-	if !x.begun {
-		x.begun = true
-		x.out.WriteString(`{"kv":{`)
-		_, err := x.in.ReadToken() // the bracket
-		return err
-	}
-	if kind := x.in.PeekKind(); kind == jsontext.KindEndArray || kind == jsontext.KindInvalid {
-		x.ended = true
-		x.out.WriteString("}}")
-		_, err := x.in.ReadToken()
-		if isReadError(err) {
-			return err
-		}
-		if err != nil {
-			return fmt.Errorf("the array of keys is not complete: %s", jsonProblem(err))
-		}
-		if _, err := x.in.ReadToken(); !errors.Is(err, io.EOF) {
-			return errors.New("unexpected data after the array of keys")
-		}
-		return nil
-	}
-	var record struct {
-		Key   *string
-		Flags uint64
-		Value []byte
-		// These fields of an export, or of a list from /v1/kv, have a meaning only in Consul.
-		Namespace, Partition, Session       string
-		CreateIndex, ModifyIndex, LockIndex uint64
-	}
-	element, err := x.in.ReadValue()
-	if isTooLarge(err) {
-		return fmt.Errorf("key %d of the array is too large: a value may have %d bytes", x.count+1, client.MaxValueLen)
-	}
-	if isReadError(err) {
-		return err
-	}
-	if err == nil {
-		// Unknown and repeated fields are errors, or a misspelt "value" would empty the key.
-		err = jsonv2.Unmarshal(element, &record,
-			jsonv2.RejectUnknownMembers(true), jsonv2.MatchCaseInsensitiveNames(true))
-	}
-	if err != nil {
-		return fmt.Errorf("key %d of the array: %s", x.count+1, jsonProblem(err))
-	}
-	if record.Key == nil {
-		return fmt.Errorf("element %d of the array has no key: an array must be the output of `consul kv export`",
-			x.count+1)
-	}
-	if x.count > 0 {
-		x.out.WriteString(",\n")
-	}
-	x.count++
-	return x.write(*record.Key, importedValue{Value: record.Value, Encoding: "base64", Flags: record.Flags})
-}
-
-// importedValue is a value in a document for /import.
-type importedValue struct {
-	Value    []byte `json:"value"`
-	Encoding string `json:"encoding"`
-	Flags    uint64 `json:"flags,omitempty"`
-}
-
-func (x *consulExport) write(key string, value importedValue) error {
-	if value.Value == nil {
-		value.Value = []byte{} // nil would be null
-	}
-	name, err := json.Marshal(key)
-	if err != nil {
-		return err
-	}
-	text, err := json.Marshal(value)
-	if err != nil {
-		return err
-	}
-	x.out.Write(name)
-	x.out.WriteByte(':')
-	x.out.Write(text)
-	return nil
+	return in
 }
