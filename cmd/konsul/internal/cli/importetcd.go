@@ -83,8 +83,8 @@ func newEtcdDump(r io.Reader, leased *leasedKeys) io.Reader {
 	return d.translator
 }
 
-var errNoValues = errors.New("the dump has no values, as with --keys-only or --count-only; make it with " + etcdCommand +
-	", or give one key \"value\":\"\" if all values are empty")
+var errNoValues = errors.New("the dump has no values, as with --keys-only or --count-only; make it with " +
+	etcdCommand + ", or give one key \"value\":\"\" if all values are empty")
 
 // field reads a field of the dump, or its end.
 func (d *etcdDump) field() error {

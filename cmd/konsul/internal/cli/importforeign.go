@@ -67,7 +67,8 @@ func (x *translator) element[R consulKey | etcdKey](record *R) (found bool, err 
 	x.count++
 	err = json.UnmarshalDecode(x.in, record, json.RejectUnknownMembers(true), json.MatchCaseInsensitiveNames(true))
 	if isTooLarge(err) {
-		return false, fmt.Errorf("key %d of the array is too large: a value may have %d bytes", x.count, client.MaxValueLen)
+		return false, fmt.Errorf("key %d of the array is too large: a value may have %d bytes",
+			x.count, client.MaxValueLen)
 	}
 	if err != nil {
 		return false, malformed(fmt.Sprintf("key %d of the array", x.count), err)
