@@ -41,6 +41,7 @@ var fuzzBodies = []string{
 	`{"value":"x","ttl":"1h"}`,
 	`{"then":[{"op":"acquire","key":"a","value":"x","session":"s","ttl":"1s"},` +
 		`{"op":"release","key":"a","session":"s"}]}`,
+	`{"kv":{"a":{"value":"x","ttl":"7d"}},"kv_base64":{"/w==":""},"services":{"web":{"address":"h","port":1}}}`,
 }
 
 var fuzzTargets = []string{
@@ -48,7 +49,7 @@ var fuzzTargets = []string{
 	"/cluster/transfer", "/cluster/snapshot",
 	"PUT /services/web", "PUT /services/web/heartbeat", "PUT /services/web/checks/ttl", "PUT /checks/ttl",
 	"PUT /checks/ttl/status", "/sessions", "PUT /sessions/a/renew",
-	"PUT /kv/a?acquire=s", "PUT /kv/a?release=s",
+	"PUT /kv/a?acquire=s", "PUT /kv/a?release=s", "/import", "/apply?prefix=a/",
 }
 
 // serve runs one request through the handler and checks what must always hold.
@@ -95,6 +96,7 @@ func FuzzQueries(f *testing.F) {
 		"consistency=stale&max_stale=5s", "cas=0&flags=1", "raw", "all=true",
 		"prefix=%ff", "a=1;b=2", "=&=", "%", "ttl=1s", "key=a&from=99999",
 		"tag=a&tag=b&meta=k:v&healthy=true&detail=true", "acquire=s&ttl=1s", "release=s", "node=a", "id=web",
+		"since=2d&after=900.YQ~412",
 	} {
 		f.Add(uint8(0), q)
 		f.Add(uint8(1), q)
@@ -106,7 +108,7 @@ func FuzzQueries(f *testing.F) {
 		}
 		for _, target := range []string{
 			"/kv/a", "/kv", "/batch/get", "/cluster/digest", "/health", "/services", "/services/web",
-			"/services/web/checks", "/checks", "/checks/a", "/sessions", "/sessions/a",
+			"/services/web/checks", "/checks", "/checks/a", "/sessions", "/sessions/a", "/changes",
 		} {
 			r := httptest.NewRequest([]string{http.MethodGet, http.MethodDelete, http.MethodPut}[which%3], target, nil)
 			r.URL.RawQuery = query
