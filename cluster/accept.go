@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/neogan74/konsul/internal/logformat"
+	"github.com/neogan74/konsul/internal/repository"
 )
 
 // Bootstrap handles POST /cluster/bootstrap, with which nodes without TLS form a cluster.
@@ -12,7 +13,7 @@ func (m *Manager) Bootstrap(ctx context.Context, req BootstrapRequest) (Bootstra
 		return BootstrapResponse{}, &InvalidError{
 			Field: "from",
 			Why: "is not authenticated: " +
-				"nodes with TLS form a cluster over their Raft port, see docs/guides/node-tls.md",
+				"nodes with TLS form a cluster over their Raft port, see " + repository.URL + "docs/guides/node-tls.md",
 		}
 	}
 	return m.bootstrapper.agree(ctx, req)

@@ -14,6 +14,7 @@ import (
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/repository"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/datadir"
 )
@@ -33,7 +34,8 @@ func (m *Manager) Join(ctx context.Context, req JoinRequest) (JoinResponse, erro
 		return JoinResponse{}, &InvalidError{
 			Field: "incarnation",
 			Why: "is not authenticated: the nodes of this cluster use TLS and join over their Raft port; " +
-				"give the node tls.cluster_key_file or a certificate, see docs/guides/node-tls.md",
+				"give the node tls.cluster_key_file or a certificate, see " +
+				repository.URL + "docs/guides/node-tls.md",
 		}
 	}
 	return m.join(ctx, req)

@@ -3,7 +3,9 @@ package cluster
 import (
 	"fmt"
 
+	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/repository"
 	"github.com/neogan74/konsul/raftstore"
 )
 
@@ -53,7 +55,7 @@ func (t *memberTable) explainNoLeader(req JoinRequest, err error) error {
 	self, _ := find(t.store.Servers(), req.NodeID, "")
 	if refused := t.checkDirectory(req, self, records[req.NodeID]); refused != nil {
 		return fmt.Errorf("%w (there is no leader now; "+
-			"if the majority has lost its data, see docs/guides/lost-majority.md)", refused)
+			"if the majority has lost its data, see "+repository.URL+"docs/guides/lost-majority.md)", refused)
 	}
 	return err
 }
@@ -62,5 +64,5 @@ func newDirectory(id, clusterID string) error {
 	return fmt.Errorf("%w: %s is a member of cluster %s, but this data directory is new: "+
 		"run `konsul cluster leave %s` on a running member; "+
 		"this node then joins through raft.join, or with tls.peer.cert_file by `konsul cluster join ADDR`",
-		ErrMemberExists, id, clusterID, id)
+		ErrMemberExists, id, clusterID, wire.ShellOperand(id))
 }

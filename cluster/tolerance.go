@@ -3,6 +3,8 @@ package cluster
 import (
 	"fmt"
 	"strings"
+
+	"github.com/neogan74/konsul/client/wire"
 )
 
 // FailureTolerance returns how many more voters may fail before the cluster refuses writes. It is
@@ -40,14 +42,16 @@ func CheckVoters(peers []Peer) error {
 		case p.Stalled:
 			faults = append(faults, p.ID+" has a disk that hangs or fails: check that disk")
 		case p.Unreachable:
-			faults = append(faults,
-				fmt.Sprintf("%s is unreachable: start it, or remove it with `konsul cluster leave %[1]s`", p.ID))
+			faults = append(faults, fmt.Sprintf(
+				"%s is unreachable: start it, or remove it with `konsul cluster leave %s`",
+				p.ID, wire.ShellOperand(p.ID)))
 		case p.Healthy && p.Behind:
 			faults = append(faults,
 				p.ID+" is far behind the leader: wait until it has caught up, or check its network and disk")
 		default:
 			faults = append(faults, fmt.Sprintf(
-				"%s does not follow the leader: see `konsul cluster status --http-addr %s`", p.ID, p.APIAddress))
+				"%s does not follow the leader: see `konsul cluster status --http-addr %s`",
+				p.ID, wire.ShellQuote(p.APIAddress)))
 		}
 	}
 	if len(faults) == 0 {

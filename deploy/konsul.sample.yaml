@@ -152,7 +152,8 @@ log:
   level: info                        # [KONSUL_LOG_LEVEL] trace, debug, info, warn, error; reloaded on SIGHUP
   format: text                       # [KONSUL_LOG_FORMAT] text or json
 
-# How programs written for Consul see this node, see docs/reference/consul.md.
+# How programs written for Consul see this node:
+# https://github.com/neogan74/konsul/blob/main/docs/reference/consul.md
 datacenter: dc1                      # [KONSUL_DATACENTER] the same on all nodes
 node:
   name: ""                           # [KONSUL_NODE_NAME] empty: the host's name

@@ -6,7 +6,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/peer"
+	"github.com/neogan74/konsul/internal/repository"
 )
 
 // A node without join addresses forms a cluster of its own on an empty disk, also if it is a member
@@ -77,7 +79,7 @@ func (n *node) calledByForeign(nodeID, clusterID string) {
 	}
 }
 
-const lostFirstDisk = "docs/guides/members.md#a-node-without-join-addresses"
+const lostFirstDisk = repository.URL + "docs/guides/members.md#a-node-without-join-addresses"
 
 // secondCluster returns ErrNotReady, with the remedy, if calledByForeign has stopped this node.
 func (n *node) secondCluster() error {
@@ -88,5 +90,6 @@ func (n *node) secondCluster() error {
 	return fmt.Errorf("%w: it started with an empty data directory, but %s expects a member at its Raft address. "+
 		"If this node has lost its disk: stop it, rename %[3]s, remove the old member with `konsul cluster leave`, "+
 		"and start it with raft.join. If it is meant to be a separate cluster: stop it and run "+
-		"`konsul cluster recover --data-dir %[3]s`. See %[4]s", ErrNotReady, caller, n.cfg.DataDir, lostFirstDisk)
+		"`konsul cluster recover --data-dir %[4]s`. See %[5]s",
+		ErrNotReady, caller, n.cfg.DataDir, wire.ShellQuote(n.cfg.DataDir), lostFirstDisk)
 }

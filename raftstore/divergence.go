@@ -9,6 +9,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/internal/repository"
 	"github.com/neogan74/konsul/raftstore/internal/divergence"
 	"github.com/neogan74/konsul/raftstore/internal/readindex"
 	"github.com/neogan74/konsul/raftstore/internal/status"
@@ -23,7 +25,8 @@ func (n *node) Diverged() error {
 		return n.secondCluster()
 	}
 	return fmt.Errorf("%w: %s: stop it and run `konsul cluster reset --data-dir %s --http-addr OTHER-NODES`, "+
-		`which keeps the old data; see docs/guides/diverged-node.md`, ErrDiverged, evidence, n.cfg.DataDir)
+		"which keeps the old data; see "+repository.URL+"docs/guides/diverged-node.md",
+		ErrDiverged, evidence, wire.ShellQuote(n.cfg.DataDir))
 }
 
 // diverge takes this node out of service and out of Raft. Its data may be the only copy of

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/neogan74/konsul/internal/repository"
 )
 
 // shortLog restricts the part in elections of a node that has lost its engine, until it has caught
@@ -73,7 +75,7 @@ func (l *shortLog) watch() {
 			logAt = time.Now().Add(time.Minute)
 			l.log.Warn("this node does not vote, because it has lost its engine and may lack acknowledged writes: "+
 				"start all other voters; if one is permanently lost and the rest elect no leader, "+
-				"see docs/guides/lost-majority.md", "error", err)
+				"see "+repository.URL+"docs/guides/lost-majority.md", "error", err)
 		}
 	})
 }

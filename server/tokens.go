@@ -3,6 +3,7 @@ package server
 import (
 	"fmt"
 
+	"github.com/neogan74/konsul/internal/repository"
 	"github.com/neogan74/konsul/server/config"
 )
 
@@ -17,6 +18,7 @@ func (s *Server) keepTokens() error {
 
 func droppedTokens(cfg *config.Result) error {
 	return fmt.Errorf("%w: acl.enabled is not set, but tokens protect the data in %s: set it to true, "+
-		"or to false to serve the data to every caller (ACL.Disabled in Go; docs/guides/tokens.md#turn-tokens-off)",
+		"or to false to serve the data to every caller (ACL.Disabled in Go; "+
+		repository.URL+"docs/guides/tokens.md#turn-tokens-off)",
 		config.ErrInvalid, cfg.Persistence.DataDir)
 }

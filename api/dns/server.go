@@ -18,6 +18,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/neogan74/konsul/internal/fair"
+	"github.com/neogan74/konsul/internal/repository"
 	"github.com/neogan74/konsul/service/registry"
 )
 
@@ -140,7 +141,8 @@ func listen(ctx context.Context, lc net.ListenConfig, addr string) (net.PacketCo
 	for tries := 10; ; tries-- {
 		packets, err := lc.ListenPacket(ctx, "udp", addr)
 		if errors.Is(err, os.ErrPermission) {
-			err = fmt.Errorf("%w (a port below 1024 needs CAP_NET_BIND_SERVICE; see docs/guides/dns.md)", err)
+			err = fmt.Errorf("%w (a port below 1024 needs CAP_NET_BIND_SERVICE; see "+
+				repository.URL+"docs/guides/dns.md)", err)
 		}
 		if err != nil {
 			return nil, nil, err

@@ -8,6 +8,7 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/jsonbody"
+	"github.com/neogan74/konsul/client/wire"
 )
 
 // welcomePage is the page that a browser shows for a node's address.
@@ -25,8 +26,8 @@ pre { padding: 0.75rem 1rem; border: 1px solid; border-radius: 0.4rem; overflow-
 <h1>Konsul</h1>
 <p>This is node <code>{{.Node}}</code> of a Konsul cluster, version {{.Version}}:
 a replicated key-value store and service registry. Programs talk to this address over HTTP.</p>
-<pre>curl -X PUT -d hello {{.URL}}/kv/greeting
-curl {{.URL}}/kv/greeting</pre>
+<pre>curl -X PUT -d hello {{.URL}}
+curl {{.URL}}</pre>
 <ul>
 <li><a href="ui/">/ui/</a>: the console</li>
 <li><a href="cluster/status">/cluster/status</a>: the members and who leads</li>
@@ -60,6 +61,7 @@ func (h monitoringHandlers) welcome(r *api.Request) error {
 	case r.HTTP().TLS != nil:
 		url = "https://" + r.HTTP().Host
 	}
+	url = wire.ShellQuote(url + "/kv/greeting")
 	var page bytes.Buffer
 	err := welcomePage.Execute(&page, struct{ Node, Version, URL string }{h.svc.NodeID(), version, url})
 	if err != nil {

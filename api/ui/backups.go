@@ -93,7 +93,7 @@ func restore(c *call) error {
 	result, err := c.ui.svc.Backups.Restore(c.Context(), c.Caller(), req)
 	note := "The backup is restored."
 	if result.ACL.Tokens+result.ACL.Policies > 0 {
-		note += " Its tokens and policies are not: konsul backup restore --with-acl restores them."
+		note += " Its tokens and policies are not: `konsul backup restore --with-acl` restores them."
 	}
 	if path := result.Replaced.Path; path != "" {
 		note += " To take it back, restore " + path + "."

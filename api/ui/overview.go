@@ -132,7 +132,7 @@ func problems(s wire.Status, h wire.Health, members []member) (all []problem) {
 					"It then catches up by itself.",
 				LastResort: "Removing " + p.Name + " cannot be undone: " +
 					"it can only return with an empty data directory. The command takes its id:",
-				Command: "konsul cluster leave " + p.ID,
+				Command: "konsul cluster leave " + wire.ShellOperand(p.ID),
 			})
 		case p.Diverged:
 			all = append(all, problem{
@@ -142,7 +142,7 @@ func problems(s wire.Status, h wire.Health, members []member) (all []problem) {
 		case p.DiskFull:
 			all = append(all, problem{
 				Text:    "The disk of node " + p.Name + " is full. Add space, or delete keys and compact:",
-				Command: "konsul cluster compact " + p.ID,
+				Command: "konsul cluster compact " + wire.ShellOperand(p.ID),
 			})
 		case p.Stalled && p.ID == s.NodeID: // reported above
 		case p.Stalled:
@@ -150,7 +150,7 @@ func problems(s wire.Status, h wire.Health, members []member) (all []problem) {
 		case !p.Healthy && s.LeaderID != "":
 			all = append(all, problem{
 				Text:    "Node " + p.Name + " has no contact with a leader. Check its network, and what it sees:",
-				Command: "konsul cluster status --http-addr " + p.APIAddress,
+				Command: "konsul cluster status --http-addr " + wire.ShellQuote(p.APIAddress),
 			})
 		case p.Healthy && p.Behind:
 			all = append(all, problem{
@@ -161,7 +161,7 @@ func problems(s wire.Status, h wire.Health, members []member) (all []problem) {
 			all = append(all, problem{
 				Text: "The disk of node " + p.Name + " may be too small for its next snapshot. " +
 					"Add space, or delete keys and compact:",
-				Command: "konsul cluster compact " + p.ID,
+				Command: "konsul cluster compact " + wire.ShellOperand(p.ID),
 			})
 		}
 	}

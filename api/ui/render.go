@@ -14,6 +14,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/neogan74/konsul/api"
+	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/service/admission"
 )
 
@@ -43,6 +44,7 @@ func parsePages() *template.Template {
 		"splitAfter": strings.SplitAfter,
 		"author":     func(name string) author { return author(name) },
 		"visible":    visible,
+		"shell":      wire.ShellQuote,
 	}).ParseFS(files, "pages/*.html"))
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/cmd/konsul/internal/cli"
 	"github.com/neogan74/konsul/internal/backup"
 	"github.com/neogan74/konsul/internal/localapi"
@@ -94,8 +95,8 @@ func describeAccess(cfg *config.Result, dir string, acl *backup.ACLCounter) stri
 	switch {
 	case acl.Tokens > 0 && cfg.ACL.Enabled:
 		return restored + "Only these tokens are valid; acl.bootstrap_token_file adds none.\n" +
-			"If you have no management token among them, run `konsul acl bootstrap --reset --data-dir " + dir +
-			"` before you start the node, and `konsul acl bootstrap` afterwards."
+			"If you have no management token among them, run `konsul acl bootstrap --reset --data-dir " +
+			wire.ShellQuote(dir) + "` before you start the node, and `konsul acl bootstrap` afterwards."
 	case acl.Tokens > 0:
 		return restored + "Start the node with acl.enabled set to true, or to false to ignore them."
 	case cfg.ACL.Enabled:

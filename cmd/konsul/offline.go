@@ -19,6 +19,7 @@ import (
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/cmd/konsul/internal/cli"
 	"github.com/neogan74/konsul/internal/failpoint"
+	"github.com/neogan74/konsul/internal/repository"
 	"github.com/neogan74/konsul/internal/security/encryption"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/datadir"
@@ -87,7 +88,7 @@ func recoverCommand(node localNode) *cobra.Command {
 			"permanently lost. Writes that only the other nodes had are lost, so choose the\n" +
 			"node that `konsul cluster status` names. The others must then join with empty\n" +
 			"data directories. The changed files are kept in DIR/before-recovery-TIME. See\n" +
-			"docs/guides/lost-majority.md.\n\n" +
+			repository.URL + "docs/guides/lost-majority.md.\n\n" +
 			"With --skip, disable a log entry that makes every node exit at startup. Stop\n" +
 			"all nodes, and skip the same entry on each. The command refuses an entry that\n" +
 			"the node can apply.",
@@ -227,7 +228,7 @@ func names(servers []raftstore.Server) string {
 }
 
 const keepOldData = "The old data of a diverged node may be the only copy of acknowledged writes.\n" +
-	`Read it before you remove it; see docs/guides/diverged-node.md.`
+	"Read it before you remove it; see " + repository.URL + "docs/guides/diverged-node.md."
 
 func resetCommand() *cobra.Command {
 	o := &offlineFlags{}

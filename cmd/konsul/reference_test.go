@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/pflag"
 	"github.com/stretchr/testify/require"
 
+	"github.com/neogan74/konsul/internal/repository"
 	"github.com/neogan74/konsul/server/config"
 )
 
@@ -141,12 +142,12 @@ func flagItem(f *pflag.Flag) string {
 var zeroValues = []string{"", "0", "0s", "false"}
 
 // markup matches code, a page, a flag, a variable, or a character that is special in Markdown.
-var markup = regexp.MustCompile("`[^`]+`" + `|docs/[\w/#-]+\.md|--\w[\w-]*|[A-Z]+_[A-Z_]+|[<*]`)
+var markup = regexp.MustCompile("`[^`]+`|" + repository.URL + `docs/[\w/#-]+\.md|--\w[\w-]*|[A-Z]+_[A-Z_]+|[<*]`)
 
 // markdown converts a paragraph of a help text to one line of Markdown.
 func markdown(text string) string {
 	return markup.ReplaceAllStringFunc(strings.ReplaceAll(text, "\n", " "), func(s string) string {
-		if page, isPage := strings.CutPrefix(s, "docs/"); isPage {
+		if page, isPage := strings.CutPrefix(s, repository.URL+"docs/"); isPage {
 			return "[" + page + "](../" + page + ")"
 		}
 		return "`" + strings.Trim(s, "`") + "`"

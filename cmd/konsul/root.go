@@ -11,6 +11,7 @@ import (
 
 	"github.com/neogan74/konsul/cmd/konsul/internal/cli"
 	"github.com/neogan74/konsul/fsm/statecheck"
+	"github.com/neogan74/konsul/internal/repository"
 	"github.com/neogan74/konsul/server"
 	"github.com/neogan74/konsul/server/config"
 )
@@ -37,7 +38,8 @@ func rootCommand(p program, notify func()) *cobra.Command {
 	agent.Short = "Run a node (the default)"
 	agent.Long = "Run a node, as `konsul` without a command does. Each option of the node is a\n" +
 		"flag, a variable and a key of the configuration file, in this order of\n" +
-		"precedence. See docs/reference/configuration.md.\n\n" +
+		"precedence. See\n" +
+		repository.URL + "docs/reference/configuration.md.\n\n" +
 		"SIGTERM and SIGINT stop the node. SIGHUP reloads the log level and the TLS files."
 	agent.Example = "  konsul agent\n" +
 		"  konsul agent --config konsul.yaml --print-config\n" +

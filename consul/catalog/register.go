@@ -179,7 +179,7 @@ func deregister(e *edit.Edit, node, instance, check string) (more bool, err erro
 // not stored, so their removal would succeed without an effect.
 func removeInstance(e *edit.Edit, n *record.Node, id string) error {
 	if n.Member && id == registrystate.MemberService && e.Instance(n.Id, id) == nil {
-		return apierror.BadRequest("instance %s is the server %q itself: remove it with konsul cluster leave",
+		return apierror.BadRequest("instance %s is the server %q itself: remove it with `konsul cluster leave`",
 			id, n.Name)
 	}
 	e.RemoveInstance(n.Id, id)

@@ -120,7 +120,7 @@ func (e *Edit) RemoveNode(nameOrUUID string, limit int) (more bool, err error) {
 	c := e.node(nameOrUUID)
 	n := c.New
 	if n.Member {
-		return false, invalid("node %q is a member of the cluster: remove it with konsul cluster leave", n.Name)
+		return false, invalid("node %q is a member of the cluster: remove it with `konsul cluster leave`", n.Name)
 	}
 	if n.Id == record.SharedNode {
 		return false, invalid("node %q is shared by all remote callers and cannot be deregistered: "+

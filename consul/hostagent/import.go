@@ -8,9 +8,11 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/neogan74/konsul/client/wire"
 	v1 "github.com/neogan74/konsul/consul/v1"
 	"github.com/neogan74/konsul/internal/disk/filesys"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/repository"
 )
 
 // Import prepares the data directory of a new agent with the records of a Consul agent. It is a
@@ -79,7 +81,9 @@ func checkImported(consulDir, dataDir string) error {
 		(isMissing(consulDir, "services") && isMissing(consulDir, "checks")) {
 		return nil
 	}
-	return fmt.Errorf("%[1]s may have registrations and maintenance of Consul's agent, which this host would lose: "+
-		"first run `konsul host-agent import %[1]s --data-dir %[2]s` as in docs/guides/migration.md#each-host; "+
-		"to start without them, remove data_dir from the files in --config-dir", consulDir, dataDir)
+	return fmt.Errorf("%s may have registrations and maintenance of Consul's agent, which this host would lose: "+
+		"first run `konsul host-agent import %s --data-dir %s` as in "+
+		repository.URL+"docs/guides/migration.md#each-host; "+
+		"to start without them, remove data_dir from the files in --config-dir",
+		consulDir, wire.ShellQuote(consulDir), wire.ShellQuote(dataDir))
 }

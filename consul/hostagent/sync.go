@@ -22,6 +22,7 @@ import (
 	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	registrystate "github.com/neogan74/konsul/internal/registry"
+	"github.com/neogan74/konsul/internal/repository"
 )
 
 const (
@@ -173,7 +174,7 @@ func advice(err error) string {
 	case !ok:
 		return ""
 	case errors.Is(err, apicall.ErrHostConflict):
-		return "see the section Names in docs/reference/host-agent.md"
+		return "see " + repository.URL + "docs/reference/host-agent.md#names"
 	case denied(err):
 		return "give the agent a token with write access to its host (--token-file), " +
 			"or the name that its token is for (--node-name)"

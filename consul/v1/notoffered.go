@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	"github.com/neogan74/konsul/api"
+	"github.com/neogan74/konsul/internal/repository"
 	"github.com/neogan74/konsul/service/permission"
 )
 
@@ -69,5 +70,5 @@ func refuseEndpoint(r *api.Request) error {
 			}
 		}
 	}
-	return notFound("no such endpoint: docs/reference/consul.md lists those below /v1")
+	return notFound("no such endpoint: " + repository.URL + "docs/reference/consul.md lists those below /v1")
 }

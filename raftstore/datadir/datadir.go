@@ -12,6 +12,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/disk/atomicfile"
 	"github.com/neogan74/konsul/internal/disk/filesys"
 )
@@ -114,7 +115,7 @@ func RecoverySteps(dir string) string {
 		return "open the store in an empty directory, and restore a backup"
 	}
 	return fmt.Sprintf("`konsul cluster reset --data-dir %s --http-addr OTHER-NODES` resets this node, "+
-		"which then copies all data from the others; with no other node left, restore a backup", dir)
+		"which then copies all data from the others; with no other node left, restore a backup", wire.ShellQuote(dir))
 }
 
 // HasSpace reports whether keep bytes stay free on the disk of dir after size more bytes are

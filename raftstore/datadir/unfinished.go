@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/disk/filesys"
 	"github.com/neogan74/konsul/internal/failpoint"
 	"github.com/neogan74/konsul/internal/security/encryption"
@@ -134,7 +135,7 @@ func Complete(dir string) error {
 	case exists(dir, string(Restoring)):
 		return fmt.Errorf("%w: %s holds a restore that did not finish (it has the file %s): "+
 			"repeat `konsul backup restore SOURCE --data-dir %s`, or rename the directory to start over",
-			ErrDamaged, dir, Restoring, dir)
+			ErrDamaged, dir, Restoring, wire.ShellQuote(dir))
 	case exists(dir, string(Syncing)):
 		return fmt.Errorf("%w: %s holds a sync that did not finish (it has the file %s), and not all of the data: "+
 			"sync again from the node in memory, or rename the directory to start over", ErrDamaged, dir, Syncing)

@@ -16,6 +16,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/internal/disk/ioerr"
 	"github.com/neogan74/konsul/internal/failpoint"
@@ -105,7 +106,7 @@ func Recover(
 	if failed, ok := errors.AsType[*entryError](err); ok {
 		return plan, fmt.Errorf("%w: %w: if no other version can, run "+
 			"`konsul cluster recover --skip %d --data-dir %s`, and repeat this command",
-			raftstore.ErrDamaged, failed, failed.index, filepath.Clean(r.dir))
+			raftstore.ErrDamaged, failed, failed.index, wire.ShellQuote(filepath.Clean(r.dir)))
 	}
 	if err != nil {
 		return plan, err

@@ -12,6 +12,8 @@ import (
 	"github.com/dgraph-io/badger/v4/table"
 	"github.com/dgraph-io/badger/v4/y"
 	"github.com/dgraph-io/ristretto/v2/z"
+
+	"github.com/neogan74/konsul/internal/repository"
 )
 
 // Badger detects a damaged block, but keeps the error in an unexported field of the table's
@@ -30,7 +32,7 @@ func CheckFields() error {
 		return nil
 	}
 	return fmt.Errorf("this program has a version of Badger that Konsul cannot use, because it lacks %s: "+
-		"build it with the version in docs/guides/embedding.md", strings.Join(missingFields, ", "))
+		"build it with the version in "+repository.URL+"docs/guides/embedding.md", strings.Join(missingFields, ", "))
 }
 
 // field is the offset of an unexported field of type F in the struct S.

@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/neogan74/konsul/internal/clock/sleep"
+	"github.com/neogan74/konsul/internal/repository"
 )
 
 const (
@@ -53,7 +54,7 @@ func (m Monitor) Warnings() (all []string) {
 			verb = "expired"
 		}
 		text := fmt.Sprintf("the certificate %.100q in %s %s at %s: "+
-			"replace it (docs/guides/alerts.md#konsulcertificateexpires)",
+			"replace it ("+repository.URL+"docs/guides/alerts.md#konsulcertificateexpires)",
 			s.First.Subject, s.Name, verb, s.First.NotAfter.UTC().Format(time.RFC3339))
 		all = append(all, text)
 	}

@@ -9,6 +9,7 @@ import (
 	"os"
 	"strings"
 
+	"github.com/neogan74/konsul/internal/repository"
 	"github.com/neogan74/konsul/internal/textfile"
 )
 
@@ -61,5 +62,5 @@ func Explain(err error) error {
 func mounted() string {
 	return fmt.Sprintf("with Docker, run chmod 640 on the host and add the file's group to the container (group_add); "+
 		"with Kubernetes, set defaultMode: 0440 and fsGroup: %d; "+
-		"see \"Files with secrets\" in docs/reference/security.md", os.Getgid())
+		"see "+repository.URL+"docs/reference/security.md#files-with-secrets", os.Getgid())
 }

@@ -6,6 +6,8 @@ import (
 	"fmt"
 
 	"github.com/hashicorp/go-hclog"
+
+	"github.com/neogan74/konsul/internal/repository"
 )
 
 // Node is the node whose data is checked.
@@ -20,6 +22,6 @@ type Node struct {
 
 // undecided describes a difference between members for which there is no majority.
 func undecided(evidence string) error {
-	return fmt.Errorf(`%s, and no majority of the voters agrees: start all members; see docs/guides/diverged-node.md`,
-		evidence)
+	return fmt.Errorf("%s, and no majority of the voters agrees: start all members; see "+
+		repository.URL+"docs/guides/diverged-node.md", evidence)
 }

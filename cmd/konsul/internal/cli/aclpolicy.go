@@ -12,6 +12,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/internal/repository"
 	"github.com/neogan74/konsul/internal/textfile"
 	"github.com/neogan74/konsul/internal/yamldoc"
 )
@@ -38,7 +39,7 @@ func policySet(f *kvFlags) *cobra.Command {
 			"  sessions: write\n\n" +
 			"The levels are deny, list, read and write. A name that ends in a slash is a\n" +
 			"prefix. The most specific rule decides, and anything without a rule is denied.\n" +
-			"See docs/reference/policies.md.\n\n" +
+			"See " + repository.URL + "docs/reference/policies.md.\n\n" +
 			"The command also translates Consul's rules, and warns if a rule allows less\n" +
 			"than in Consul.\n\n" + oldRulesHelp,
 		Example: "  konsul acl policy set app app.yaml\n" +
@@ -220,7 +221,7 @@ func policyList(f *kvFlags) *cobra.Command {
 				rows := [][]string{{"NAME", "BUILT IN", "CHANGED", "DESCRIPTION"}}
 				for _, p := range policies {
 					rows = append(rows, []string{
-						p.Name, yesNo(p.BuiltIn), timeAndAuthor(p.LastChange), readable([]byte(p.Description)),
+						p.Name, yesNo(p.BuiltIn), timeAndAuthor(p.LastChange), prose(p.Description),
 					})
 				}
 				return table(cmd.OutOrStdout(), rows)

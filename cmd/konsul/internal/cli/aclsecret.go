@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/client/wire"
 )
 
 // secretFlag adds the flag for the file of a new secret.
@@ -47,7 +48,7 @@ func (f *kvFlags) issue(cmd *cobra.Command, out string, create func() (client.To
 		return fmt.Errorf("token %s exists, but its secret could not be written to %s: %w; "+
 			"`konsul acl token rotate %s` makes another secret and ends the sessions of its name; "+
 			"`konsul acl bootstrap --help` says what to do if there is no other management token",
-			token.ID, out, err, token.ID)
+			token.ID, out, err, wire.ShellOperand(token.ID))
 	}
 	if err != nil {
 		return err

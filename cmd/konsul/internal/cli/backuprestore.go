@@ -15,6 +15,7 @@ import (
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/backup"
+	"github.com/neogan74/konsul/internal/repository"
 	"github.com/neogan74/konsul/internal/security/encryption"
 	"github.com/neogan74/konsul/internal/snapshot"
 )
@@ -41,7 +42,7 @@ func backupRestore(f *kvFlags, keys *keyFile, offline LocalNode) *cobra.Command 
 		Long: "Replace all data of the cluster with a backup. SOURCE is a directory or\n" +
 			"s3://BUCKET/PREFIX, from which the command restores the newest state. You can\n" +
 			"also name files: a full backup, and then its increments in order. See\n" +
-			"docs/guides/restore.md.\n\n" +
+			repository.URL + "docs/guides/restore.md.\n\n" +
 			restoreEffects + wayBack + gentlerWays + "\n" +
 			"A restore prints the command that takes it back, which works through any node.\n" +
 			"The nodes keep the data of the last five restores, unless you drop the history.\n" +

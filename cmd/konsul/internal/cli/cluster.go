@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/backup"
 )
 
@@ -165,7 +166,8 @@ func printTroubles(out io.Writer, s client.Status) error {
 		}
 		if p.Voter && p.Unreachable && s.LeaderID != "" {
 			found = append(found, fmt.Sprintf("%s: unreachable; "+
-				"start it, or, if its data is lost, remove it with `konsul cluster leave %s`", label, p.ID))
+				"start it, or, if its data is lost, remove it with `konsul cluster leave %s`",
+				label, wire.ShellOperand(p.ID)))
 		}
 		if p.Stalled {
 			found = append(found, label+": its disk hangs or fails; check that disk, and use the other nodes")
@@ -213,7 +215,7 @@ func joinHint(s client.Status) string {
 		return fmt.Sprintf("it waits until it has found %d new nodes at the addresses in raft.join", s.BootstrapExpect)
 	}
 	return fmt.Sprintf("it joins when a node in raft.join accepts it, "+
-		"or with `konsul cluster join ADDR --http-addr %s`", s.APIAddress)
+		"or with `konsul cluster join ADDR --http-addr %s`", wire.ShellQuote(s.APIAddress))
 }
 
 func clusterLeader(f *kvFlags) *cobra.Command {

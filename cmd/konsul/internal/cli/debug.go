@@ -20,6 +20,7 @@ import (
 
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/internal/repository"
 )
 
 // debugOptions are the flags of konsul debug.
@@ -36,7 +37,8 @@ func debugCommand() *cobra.Command {
 		Short: "Save profiles, metrics, status and configuration of all nodes",
 		Long: "Save the profiles, metrics, status and configuration of all nodes in a new\n" +
 			"archive, by default `konsul-debug-TIME.tar.gz`. The archive has addresses and\n" +
-			"paths, but no secrets, keys, values or logs. See docs/guides/slow-node.md.\n\n" +
+			"paths, but no secrets, keys, values or logs. See\n" +
+			repository.URL + "docs/guides/slow-node.md.\n\n" +
 			"The command needs `cluster: write`, and works without a leader. If a node\n" +
 			"fails, `errors.txt` lists the missing files, and the exit status is still 0.\n" + memberHelp,
 		Example: "  konsul debug\n  konsul debug --seconds 30 --trace slow.tar.gz",

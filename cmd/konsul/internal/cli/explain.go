@@ -14,6 +14,7 @@ import (
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/client/apicall"
 	"github.com/neogan74/konsul/client/clientenv"
+	"github.com/neogan74/konsul/internal/repository"
 )
 
 // explain turns an error into one line: what failed, why, and what to do next.
@@ -177,7 +178,7 @@ func advice(err error) string {
 
 // proxyAdvice says what to do if a proxy may have caused e; "" otherwise, or if e is nil.
 func proxyAdvice(e *client.Error) string {
-	const guide = "; see docs/guides/load-balancer.md"
+	const guide = "; see " + repository.URL + "docs/guides/load-balancer.md"
 	switch {
 	case e == nil || e.Proxy == "":
 		return ""

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/neogan74/konsul/internal/repository"
 	"github.com/neogan74/konsul/internal/security/encryption"
 )
 
@@ -24,9 +25,9 @@ func keygenCommand() *cobra.Command {
 		Long: "Generate a key for encryption at rest. The command writes it to standard\n" +
 			"output, or to a new FILE that only its owner can read. Keep a copy: without\n" +
 			"the key the data is lost. To use or replace a key, see\n" +
-			"docs/guides/encryption.md.\n\n" +
+			repository.URL + "docs/guides/encryption.md.\n\n" +
 			"With --cluster, generate the secret with which nodes authenticate each other.\n" +
-			"See docs/guides/node-tls.md.",
+			"See " + repository.URL + "docs/guides/node-tls.md.",
 		Example: "  konsul keygen konsul.key\n  konsul agent --persistence-encryption-key-file konsul.key\n" +
 			"  konsul keygen --cluster cluster.key",
 		Args: args(0, 1),

@@ -88,7 +88,7 @@ func orBelow(ctx context.Context, c *client.Client, key string, err error, optio
 		return err
 	}
 	text := fmt.Sprintf("kv get %s: %s, but there are keys below it: see `konsul kv list %s`",
-		readable([]byte(key)), Reason(err), readable([]byte(below)))
+		readable([]byte(key)), Reason(err), wire.ShellOperand(below))
 	return &ExitError{Code: exitNotFound, Err: &explained{text: text, cause: err}}
 }
 

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/internal/repository"
 )
 
 // copyCommand is one run of `konsul kv copy` or `konsul kv move`. Its preview and its report are
@@ -23,7 +24,8 @@ func kvCopy(f *kvFlags) *cobra.Command {
 		Short: "Copy a folder or a key, or promote one folder to another",
 		Long: "Copy the keys of SOURCE to DESTINATION, as one change. The command prints the\n" +
 			"difference, asks for confirmation on a terminal, writes the keys that differ,\n" +
-			"and prints an undo command. See docs/guides/copy.md.\n\n" +
+			"and prints an undo command. See\n" +
+			repository.URL + "docs/guides/copy.md.\n\n" +
 			"A SOURCE that ends with a slash is a folder, and any other is one key. If only\n" +
 			"DESTINATION ends with a slash, the key goes into that folder. One folder must\n" +
 			"not contain the other. If SOURCE has no key, the exit status is 3.\n\n" +

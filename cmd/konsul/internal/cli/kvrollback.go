@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/internal/repository"
 )
 
 func kvRollback(f *kvFlags) *cobra.Command {
@@ -17,7 +18,8 @@ func kvRollback(f *kvFlags) *cobra.Command {
 		Short: "Make a prefix or a key as it was then, replacing all later changes",
 		Long: "Return keys to an earlier state: restore deleted keys, revert changed keys and\n" +
 			"delete newer keys, whoever has written them. To revert only one change, use\n" +
-			"`konsul kv undo`. See docs/guides/undo.md.\n\n" +
+			"`konsul kv undo`. See\n" +
+			repository.URL + "docs/guides/undo.md.\n\n" +
 			"The command lists the keys with the changes that it replaces, asks for\n" +
 			"confirmation on a terminal, and prints an undo command.\n\n" +
 			"It does not write locked, ephemeral or expired keys. If another client changes\n" +

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/cmd/konsul/internal/cli/guard"
 )
 
@@ -152,7 +153,7 @@ func explainLock(what string, err error) error {
 	if client.IsLockHeld(err) {
 		text := fmt.Sprintf("%s: %s; wait longer (--wait)", what, Reason(err))
 		if held := new(client.Error); errors.As(err, &held) && held.Session != "" {
-			text += ", or look up the holder with `konsul session get " + held.Session + "`"
+			text += ", or look up the holder with `konsul session get " + wire.ShellOperand(held.Session) + "`"
 		}
 		return &ExitError{Code: exitFailed, Err: &explained{text: text, cause: err}}
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/client/wire"
 )
 
 // wildcards have a meaning in the patterns of shells and of Redis. Keys may contain them, so a
@@ -20,7 +21,10 @@ func hintPattern(cmd *cobra.Command, prefix string) {
 	if i < 0 {
 		return
 	}
-	list := strings.TrimSpace("konsul kv list " + readable([]byte(prefix[:i])))
+	list := "konsul kv list"
+	if i > 0 {
+		list += " " + wire.ShellOperand(prefix[:i])
+	}
 	fmt.Fprintf(cmd.ErrOrStderr(),
 		"konsul: hint: %c is not a wildcard; find keys by their prefix with `%s`\n",
 		prefix[i], list)

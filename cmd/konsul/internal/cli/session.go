@@ -32,7 +32,7 @@ func sessionCreate(f *kvFlags) *cobra.Command {
 		Long: "Create a session and print its id. When it is destroyed or expires, its keys are\n" +
 			"released or deleted, and no other session may acquire them during the lock delay.",
 		Example: "  konsul session create --ttl 30s --name backup\n" +
-			"  SESSION=$(konsul session create --ttl 1m) && konsul kv put jobs/backup $HOSTNAME --acquire $SESSION",
+			"  SESSION=$(konsul session create --ttl 1m) && konsul kv put jobs/backup busy --acquire $SESSION",
 		Args: args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if behavior != string(client.ReleaseKeys) && behavior != string(client.DeleteKeys) {
