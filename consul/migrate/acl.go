@@ -16,6 +16,7 @@ import (
 	"uuid"
 
 	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/security/acl"
 )
 
@@ -143,7 +144,7 @@ func (a *aclCopier) reportUnrecorded() {
 		isUUID := err == nil
 		if isToken && isUUID && !isKnown && !a.inConsul[label] {
 			a.report.Differences.add(label, "it is valid here, and neither Consul nor the state file has it; "+
-				"if it was deleted in Consul, run `konsul acl token delete "+id+"`")
+				"if it was deleted in Consul, run `konsul acl token delete "+wire.ShellOperand(id)+"`")
 		}
 	}
 }

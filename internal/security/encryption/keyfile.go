@@ -100,7 +100,7 @@ func parseKeys(text []byte) (*Keys, error) {
 		}
 		secret, err := base64.StdEncoding.Strict().DecodeString(s)
 		if err != nil || len(secret) != KeySize {
-			return nil, fmt.Errorf("line %d is not %d bytes in base64; make a key with: konsul keygen", i+1, KeySize)
+			return nil, fmt.Errorf("line %d is not %d bytes in base64; make a key with `konsul keygen`", i+1, KeySize)
 		}
 		key := masterKey{id: keyID(secret), secret: secret}
 		if keys.find(key.id) != nil {
@@ -112,7 +112,7 @@ func parseKeys(text []byte) (*Keys, error) {
 		}
 	}
 	if len(keys.list) == 0 {
-		return nil, errors.New("no key in it; make one with: konsul keygen")
+		return nil, errors.New("no key in it; make one with `konsul keygen`")
 	}
 	return keys, nil
 }
