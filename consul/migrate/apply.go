@@ -151,7 +151,7 @@ func (c *copier) decideGone(it *item, now *client.Entry, untouched bool) *client
 	case it.mayExist:
 		it.ready = true
 		c.report.Refused.add(it.key,
-			"Consul no longer lists it, and refuses a request for its name; if it was deleted there, delete it here")
+			"Consul no longer lists it, but cannot confirm its deletion; if it was deleted there, delete it here")
 		return nil
 	case !untouched:
 		// Another client has changed the key, so it stays.

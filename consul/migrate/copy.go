@@ -12,6 +12,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/neogan74/konsul/client"
@@ -147,23 +148,38 @@ func (c *copier) keys(ctx context.Context) error {
 	return c.flush(ctx)
 }
 
-// read is Source.read, but continues if Consul refuses the name of the piece. It then reads the
-// keys one by one: Consul may refuse the prefix "a/." and accept the key "a/.env".
+// read is Source.read, but accounts for each listed key. It asks for those by name that the
+// response lacks, and reports a key that cannot be read. Consul may refuse the prefix "a/ " and
+// accept the key "a/ b".
 func (c *copier) read(ctx context.Context, p piece, fn func(*Entry) error) error {
-	err := c.from.read(ctx, p, fn)
-	if !refusesName(err) {
-		return err
+	readEach := func(names []string) error {
+		for _, name := range names {
+			if err := c.read(ctx, piece{name: name, single: true}, fn); err != nil {
+				return err
+			}
+		}
+		return nil
 	}
-	if p.single {
-		c.report.unreadable(p.name, err)
-		return c.keep(ctx, p.name)
-	}
-	for _, name := range p.listed {
-		if err := c.read(ctx, piece{name: name, single: true}, fn); err != nil {
+	rest := p.listed
+	err := c.from.read(ctx, p, func(e *Entry) error {
+		n, isListed := slices.BinarySearch(rest, e.Key)
+		if err := readEach(rest[:n]); err != nil {
 			return err
 		}
+		rest = rest[n:]
+		if isListed {
+			rest = rest[1:]
+		}
+		return fn(e)
+	})
+	switch {
+	case refusesName(err) && p.single:
+		c.report.unreadable(p.name, err)
+		return c.keep(ctx, p.name)
+	case err != nil && !refusesName(err):
+		return err
 	}
-	return nil
+	return readEach(rest)
 }
 
 // keep leaves the copy of a key and its record as they are.

@@ -262,20 +262,27 @@ func TestUnusualKeysAreCopiedOrReported(t *testing.T) {
 		m.from.put(fmt.Sprintf("c/k%04d", i), "v", 0)
 	}
 	m.from.put("c/\xff", "v", 0)
-	r := m.pass("1030 copied, 13 unchanged, 2 refused")
-	require.Equal(t, []string{"c/\uFFFD", "c/\n"}, namesIn(r.Refused))
+	r := m.pass("1030 copied, 14 unchanged, 1 refused")
+	require.Equal(t, []string{"c/\uFFFD"}, namesIn(r.Refused))
 
 	m.from.delete("c/\xff")
-	m.from.isOld = true
+	m.from.version = v2
+	r = m.pass("1042 unchanged, 2 refused")
+	require.Equal(t, []string{"/a", "c/ "}, namesIn(r.Refused))
+
+	m.from.version = older
+	m.pass("1044 unchanged")
+	m.from.refusesPut = true
 	r = m.pass("1037 unchanged, 7 refused")
 	require.Equal(t, []string{".", "..", "/a", "c/\n", "c/../a", "c//", "c//a"}, namesIn(r.Refused))
 
-	m.from.isOld = false
+	m.from.version, m.from.refusesPut = v1x22, false
 	for _, key := range unusual {
 		m.from.delete(key)
 	}
-	m.pass("1030 unchanged, 13 deleted, 1 refused") // Consul cannot confirm that c/\n is deleted
-	_, err := m.to.Delete(t.Context(), "c/\n")
+	m.from.hidden = "c//a"
+	m.pass("1030 unchanged, 13 deleted, 1 refused") // Consul cannot confirm that c//a is deleted
+	_, err := m.to.Delete(t.Context(), "c//a")
 	require.NoError(t, err)
 	m.pass("1030 unchanged")
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
-	"strconv"
 	"strings"
 )
 
@@ -86,12 +85,16 @@ func (s *Source) requireToken(ctx context.Context) (hasACL bool, err error) {
 	return true, nil
 }
 
-// requireIndex returns an error if the last response is from a state before index.
+// requireIndex returns an error if the read that has missed a key is from a state before index. A
+// transaction has no index, so that of the list stands for it. A lower one proves no loss, because
+// the index of a prefix falls when Consul forgets its deleted keys.
 func (s *Source) requireIndex(index uint64) error {
-	now, _ := strconv.ParseUint(s.header.Get("X-Consul-Index"), 10, 64) // 0 proves no deletion
-	if now < index {
+	switch now := indexOf(s.header); {
+	case s.status == http.StatusNotFound && now < index:
 		return fmt.Errorf("its keys are at index %d, and were at %d before, "+
 			"so it is another Consul or has lost data; %s", now, index, startAgain)
+	case s.status != http.StatusNotFound && s.listIndex < index:
+		return refusedError{errors.New("the list of keys is older than the copy")}
 	}
 	return nil
 }

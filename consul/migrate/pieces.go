@@ -23,23 +23,40 @@ const (
 // names are the names of all keys, in order. There can be millions, so they are in a temporary
 // file. Reading them straight from Consul's response would keep it open for the whole copy.
 type names struct {
-	file  *tempfile.File
-	in    *bufio.Reader
-	count uint64
+	prefix string // other names in the response are dropped
+	file   *tempfile.File
+	in     *bufio.Reader
+	count  uint64
 }
 
 // list reads the names of the keys with a prefix. Names that are not UTF-8 are passed to odd,
-// because Consul's JSON cannot represent them.
+// because Consul's JSON cannot represent them. In place of a prefix that Consul would change or
+// refuse, it asks for the longest start of it that Consul accepts.
 func (s *Source) list(ctx context.Context, prefix string, odd func(name string)) (n *names, err error) {
-	n = new(names)
-	err = s.get(ctx, "/v1/kv/"+prefix, "keys=&consistent=", func(in io.Reader) error { return n.fill(in, odd) })
+	n = &names{prefix: prefix}
+	var asked string
+	for end := len(prefix); end >= 0; end-- {
+		asked = prefix[:end]
+		if !isClean(asked) {
+			continue
+		}
+		err = s.get(ctx, "/v1/kv/"+asked, "keys=&consistent=", func(in io.Reader) error { return n.fill(in, odd) })
+		if !refusesName(err) {
+			break
+		}
+	}
 	if errors.Is(err, errNotFound) {
 		err = n.fill(strings.NewReader("[]"), odd)
+	}
+	if err == nil && asked != prefix && isFiltered(s.header) {
+		err = fmt.Errorf("a request for the prefix %q may be changed or refused, "+
+			"and the token may not read all keys that begin with %q; %s", prefix, asked, s.Advice)
 	}
 	if err != nil {
 		n.close()
 		return nil, fmt.Errorf("listing the keys of Consul: %w", err)
 	}
+	s.listIndex = indexOf(s.header)
 	return n, nil
 }
 
@@ -72,7 +89,11 @@ func (n *names) write(w io.Writer, in io.Reader, odd func(string)) error {
 	err := eachElement(in, func(name *string) error {
 		switch {
 		case strings.ContainsRune(*name, utf8.RuneError):
-			odds = append(odds, *name)
+			if strings.HasPrefix(*name, string([]rune(n.prefix))) { // replaces bytes as JSON does
+				odds = append(odds, *name)
+			}
+			return nil
+		case !strings.HasPrefix(*name, n.prefix):
 			return nil
 		case *name <= last:
 			return fmt.Errorf("the names of the keys are not in order: %q comes after %q", *name, last)
@@ -108,6 +129,11 @@ type piece struct {
 	single bool
 	// listed has the names that the list of all keys has for a prefix.
 	listed []string
+}
+
+// has reports whether a key is in the range.
+func (p piece) has(key string) bool {
+	return key == p.name || (!p.single && strings.HasPrefix(key, p.name))
 }
 
 // pieces divides the keys into requests of a bounded size. Consul has no pages, but it reads any
@@ -181,36 +207,4 @@ func common(a, b string) int {
 		n++
 	}
 	return n
-}
-
-// Entry is a key in Consul.
-type Entry struct {
-	Key         string
-	Value       []byte
-	Flags       uint64
-	Session     string
-	ModifyIndex uint64
-}
-
-// read calls fn for the entries of a piece, in order, each once, even if the connection breaks in
-// between.
-func (s *Source) read(ctx context.Context, p piece, fn func(*Entry) error) error {
-	query := "recurse=&consistent="
-	last := ""
-	if p.single {
-		query = "consistent="
-	}
-	err := s.get(ctx, "/v1/kv/"+p.name, query, func(in io.Reader) error {
-		return eachElement(in, func(e *Entry) error {
-			if e.Key <= last || strings.ContainsRune(e.Key, utf8.RuneError) {
-				return nil
-			}
-			last = e.Key
-			return fn(e)
-		})
-	})
-	if errors.Is(err, errNotFound) {
-		return nil // deleted since its name was read
-	}
-	return err
 }

@@ -141,7 +141,7 @@ func TestUnusualServicesAndNodesAreCopiedOrReported(t *testing.T) {
 		require.Equal(t, counts{Copied: 8}, r.Services)
 
 		// The instances of "." and ".." stay, and do not prevent other deletions.
-		m.from.isOld = true
+		m.from.version = older
 		m.from.documents["health/service/\u0531"] = "[]"
 		r, err = m.try(t.Context())
 		require.NoError(t, err)

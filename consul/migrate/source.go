@@ -12,6 +12,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"strconv"
 	"strings"
 	"time"
 
@@ -52,6 +53,8 @@ type Source struct {
 	// status and header are those of the last response.
 	status int
 	header http.Header
+	// listIndex is the index of the list of keys.
+	listIndex uint64
 	// isProbe accepts JSON without an index.
 	isProbe bool
 }
@@ -198,7 +201,7 @@ func (s *Source) lost(ctx context.Context, err error) error {
 func (s *Source) check(resp *http.Response) error {
 	s.status = resp.StatusCode
 	s.header = resp.Header
-	if resp.Header.Get("X-Consul-Results-Filtered-By-ACLs") == "true" {
+	if isFiltered(resp.Header) {
 		s.filtered = true
 	}
 	isJSON := strings.HasPrefix(resp.Header.Get("Content-Type"), "application/json")
@@ -220,18 +223,28 @@ func (s *Source) check(resp *http.Response) error {
 	switch {
 	case resp.StatusCode == http.StatusForbidden, resp.StatusCode == http.StatusUnauthorized:
 		return finalError{fmt.Errorf("%w; %s", err, s.Advice)}
+	case resp.StatusCode == http.StatusNotImplemented:
+	case strings.HasPrefix(reason, "invalid key name"): // Consul sends this with the status 500
 	case resp.StatusCode >= 500, resp.StatusCode == http.StatusTooManyRequests:
 		return err
 	}
 	return finalError{refusedError{err}}
 }
 
+func isFiltered(h http.Header) bool { return h.Get("X-Consul-Results-Filtered-By-ACLs") == "true" }
+
+// indexOf returns the index of a response; 0 = it has none.
+func indexOf(h http.Header) uint64 {
+	index, _ := strconv.ParseUint(h.Get("X-Consul-Index"), 10, 64)
+	return index
+}
+
 // refusedError means that the server refuses the request's content.
 type refusedError struct{ error }
 
 // refusesName reports whether a read has failed because of the name in its path, so that other
-// names can still be read. Consul refuses control characters there, and older versions redirect
-// "//" and "/./" even if they are encoded.
+// names can still be read. Consul refuses control characters there, older versions redirect "//"
+// and "/./" even if they are encoded, and versions from 1.21.5 on have further rules for keys.
 func refusesName(err error) bool {
 	return errors.Is(err, errRedirected) || errors.As(err, new(refusedError))
 }
@@ -285,7 +298,11 @@ func (d *decoder) Decode(v any) error {
 
 // eachElement decodes the elements of a JSON array, one at a time.
 func eachElement[T any](in io.Reader, fn func(*T) error) error {
-	d := newDecoder(in)
+	return newDecoder(in).each(fn)
+}
+
+// each is eachElement for the next value.
+func (d *decoder) each[T any](fn func(*T) error) error {
 	switch open, err := d.Token(); {
 	case err != nil:
 		return err
