@@ -48,6 +48,9 @@ func importHost(im hostagent.Import, out io.Writer) error {
 	if err != nil {
 		return err
 	}
+	for _, name := range all.Skipped {
+		fmt.Fprintf(out, "skipped: %s: only files named *.json or *.hcl are read\n", name)
+	}
 	for _, setting := range all.Settings {
 		fmt.Fprintln(out, "not copied:", setting)
 	}

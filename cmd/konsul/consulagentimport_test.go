@@ -36,8 +36,10 @@ func TestTheDryRunOfAHostNamesEverySetting(t *testing.T) {
 		encrypt = "s3cret"`)
 	write("conf/b.json", `{"ports": {"dns": 53, "grpc": 8502}, "telemetry": {"statsd_address": "s3cret"}}`)
 	write("conf/db.hcl", `service { name = "db" token = "s3cret" check { ttl = "1m" token = "s3cret" } }`)
+	write("conf/web.json.txt", `{"service": {"name": "web", "token": "s3cret"}}`)
 	const none = ": the host agent has no such setting"
 	dryRun(0,
+		"skipped: "+filepath.Join(dir, "conf", "web.json.txt")+": only files named *.json or *.hcl",
 		"a.hcl:1: node_meta: use --node-meta",
 		"a.hcl:2: acl.enabled"+none,
 		"a.hcl:3: acl.tokens.agent: use --token-file",

@@ -78,6 +78,10 @@ func (a *Agent) apply(settings Settings) error {
 	a.tokens.agent.Store(apicall.FollowFile(settings.AgentFile, settings.Tokens.Agent))
 	a.tokens.byDefault.Store(apicall.FollowFile(settings.DefaultFile, settings.Tokens.Default))
 
+	if len(files.Skipped) > 0 {
+		a.log.Warn("these entries of --config-dir are skipped; only files named *.json or *.hcl are read",
+			"skipped", strings.Join(files.Skipped, ", "))
+	}
 	if len(files.Ignored) > 0 {
 		a.log.Warn("these keys of the definition files have no effect",
 			"keys", strings.Join(slices.Compact(files.Ignored), ", "))

@@ -1,6 +1,7 @@
 package hostagent_test
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -58,6 +59,17 @@ func TestADefinitionThatCannotBeServedAffectsOnlyWhatDependsOnIt(t *testing.T) {
 		assert.Equal(t, "a/web", f.passing("web"))
 		assert.Zero(t, f.check("a", "konsul:definitions"))
 		assert.Equal(t, "0", h.metric(metric))
+	})
+}
+
+func TestTheLogNamesSkippedFilesAtEachLoad(t *testing.T) {
+	run(t, options{}, func(t *testing.T, f *fleet) {
+		h := f.newHost("a").define("")
+		h.settings.Definitions.Skipped = []string{"web.json.txt"}
+		h.start()
+		assert.Equal(t, 1, strings.Count(h.logged(), "web.json.txt"))
+		assert.NoError(t, h.reload())
+		assert.Equal(t, 2, strings.Count(h.logged(), "web.json.txt"))
 	})
 }
 

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -25,6 +26,7 @@ const (
 	maxDefinitionFiles = 1024
 	maxDefinitionFile  = 512 << 10 // bytes of one file
 	maxDefinitionBytes = 4 << 20   // bytes of all files
+	maxSkippedNames    = 20
 
 	// defaultScriptTimeout is the same as in Consul.
 	defaultScriptTimeout = 30 * time.Second
@@ -37,6 +39,9 @@ type Definitions struct {
 	// Ignored names the keys that have no effect, without their values: "FILE: key" at the top
 	// level of a file, and "FILE:LINE: key" in a service or a check.
 	Ignored []string
+	// Skipped names the entries of the directory that are not read, apart from hidden ones and the
+	// leftovers of editors. If there are many, the last element has the number of the others.
+	Skipped []string
 	// Hints say what replaces some of the settings of Consul's agent: "FILE: key: hint".
 	Hints []string
 	// Settings names all settings that a host agent does not take from the files, without their
@@ -91,7 +96,10 @@ func readDefinitions(dir string, scripts bool) (*loader, error) {
 	var files, size int
 	for _, e := range entries {
 		name := filepath.Join(dir, e.Name())
-		if ext := filepath.Ext(name); ext != ".json" && ext != ".hcl" {
+		if ext := filepath.Ext(name); e.IsDir() || (ext != ".json" && ext != ".hcl") {
+			if !leftover.MatchString(e.Name()) {
+				l.Skipped = append(l.Skipped, name)
+			}
 			continue
 		}
 		src, err := readDefinitionFile(name)
@@ -108,8 +116,14 @@ func readDefinitions(dir string, scripts bool) (*loader, error) {
 			return nil, err
 		}
 	}
+	if more := len(l.Skipped) - maxSkippedNames; more > 1 {
+		l.Skipped = append(l.Skipped[:maxSkippedNames:maxSkippedNames], fmt.Sprintf("%d more in %s", more, dir))
+	}
 	return l, nil
 }
+
+// leftover matches hidden names, and the copies that editors make.
+var leftover = regexp.MustCompile(`^[.#]|(~|\.(bak|orig|save|sw[op]|tmp))$`)
 
 // readDefinitionFile returns nothing for a directory.
 func readDefinitionFile(name string) ([]byte, error) {

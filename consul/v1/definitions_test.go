@@ -100,6 +100,21 @@ func TestDefinitionForms(t *testing.T) {
 	}
 }
 
+func TestSkippedFilesAreNamed(t *testing.T) {
+	inDirectory(t, "web.JSON", "", "web.json.txt", "", "web.yaml", "", "services/db.hcl", "", "old.hcl/db.hcl", "",
+		"a.hcl", "", "a.hcl~", "", "a.hcl.bak", "", ".a.hcl.swp", "", "#a.hcl#", "", "..data/a.hcl", "")
+	d, err := v1.LoadDefinitions(".", false)
+	require.NoError(t, err)
+	require.Equal(t, []string{"old.hcl", "services", "web.JSON", "web.json.txt", "web.yaml"}, d.Skipped)
+
+	for i := range 30 {
+		require.NoError(t, os.WriteFile(fmt.Sprint(i, ".yaml"), nil, 0o600))
+	}
+	d, err = v1.LoadDefinitions(".", false)
+	require.NoError(t, err)
+	require.Equal(t, []string{"15 more in ."}, d.Skipped[20:])
+}
+
 func TestDefinitionsOfADirectory(t *testing.T) {
 	inDirectory(t,
 		"a.json", `{"check": {"name": "ping", "service_id": "db1", "args": ["ping", "-c1"], "interval": "1s",
