@@ -83,12 +83,13 @@ func (p *pullTest) kv(command string, code int, flags ...string) string {
 // files returns the regular files of the copy, without the metadata.
 func (p *pullTest) files() files {
 	found := files{}
-	fs.WalkDir(os.DirFS(p.dir), ".", func(name string, entry fs.DirEntry, err error) error {
+	filepath.WalkDir(p.dir, func(path string, entry fs.DirEntry, err error) error { // os.DirFS needs UTF-8
+		name := filepath.ToSlash(strings.TrimPrefix(path, p.dir+string(filepath.Separator)))
 		if name == ".konsul-pull" {
 			return fs.SkipDir
 		}
 		if err == nil && entry.Type().IsRegular() {
-			content, _ := os.ReadFile(filepath.Join(p.dir, name))
+			content, _ := os.ReadFile(path)
 			found[name] = string(content)
 		}
 		return nil
@@ -179,7 +180,8 @@ func TestPullNamesTheKeysThatCannotBeFilesAndWritesTheOthers(t *testing.T) {
 	require.Len(t, beside, 1)
 
 	require.Contains(t, p.kv("apply", 2, "--prune", "--overwrite"), "--prune would delete these keys")
-	require.Contains(t, p.kv("apply", 0, "--overwrite"), "0 keys created, 0 updated, 0 deleted, 2 unchanged")
+	// The third is .konsul-pull/origin, because a hidden file has its name.
+	require.Contains(t, p.kv("apply", 0, "--overwrite"), "0 keys created, 0 updated, 0 deleted, 3 unchanged")
 	require.Contains(t, p.kv("apply", 0, "--prune"), "0 keys created, 0 updated, 0 deleted, 19 unchanged")
 	for _, name := range bad {
 		p.delete(name)

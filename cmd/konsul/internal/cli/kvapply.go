@@ -19,9 +19,9 @@ type applyCommand struct {
 	yes, keysOnly, showStored, numberedLists bool
 	noVerify                                 bool
 	// copies is set if the items are stored keys, which can expire or end with a session.
-	copies bool
-	// omitted is as in kvsource.Keys.
-	omitted []string
+	copies  bool
+	exclude []string
+	source  kvsource.Keys
 	pulledSource
 
 	fromBackup bool
@@ -40,9 +40,15 @@ func kvApply(f *kvFlags, node LocalNode) *cobra.Command {
 			"confirmation if standard input is a terminal, writes the keys that differ, and\n" +
 			"prints an undo command. See docs/guides/configuration-from-git.md.\n\n" +
 			"In a directory, the path of each file is a key. The file's bytes are the\n" +
-			"value, including a final newline. Names that start with a dot are ignored.\n" +
+			"value, including a final newline. The command leaves out hidden files and the\n" +
+			"leftovers of editors and file managers, names them, and does not prune their\n" +
+			"keys. A name in another Unicode form than its key, as on macOS, finds that key.\n" +
 			"Symbolic links must stay within the directory. A link on the path to SOURCE\n" +
 			"must stay within its git checkout or, without one, within its own directory.\n\n" +
+			"--exclude takes a pattern as in .gitignore, without `!`, for the part of a key\n" +
+			"after PREFIX. The keys that match are neither written nor pruned.\n\n" +
+			"A YAML file must end in .yaml or .yml, or have no extension. Other formats,\n" +
+			"such as .env, .properties and a dump of etcd, are refused.\n\n" +
 			"In a YAML or JSON file, nested maps become paths:\n\n" +
 			"  db: {host: a}     the key db/host with the value a\n" +
 			"  version: 1.10     the text as written: 1.10\n" +
@@ -66,7 +72,7 @@ func kvApply(f *kvFlags, node LocalNode) *cobra.Command {
 			"meanwhile, the command writes nothing and exits with 1. With --partial it\n" +
 			"writes the other keys.\n\n" +
 			applyPulledHelp + applyBackupHelp,
-		Example: "  konsul kv apply --prefix app/ config/ --prune\n" +
+		Example: "  konsul kv apply --prefix app/ config/ --prune --exclude '*.md'\n" +
 			"  konsul kv apply --prefix app/ app.yaml --dry-run --keys-only\n" +
 			"  konsul kv apply --prefix app/ --backup monday.snap tuesday.snap\n" +
 			"  konsul kv apply --prefix app/ --backup s3://backups/konsul --until 48h",
@@ -87,6 +93,8 @@ func kvApply(f *kvFlags, node LocalNode) *cobra.Command {
 	}
 	cmd.Flags().StringVar(&o.Prefix, "prefix", "", "the prefix of the keys; a missing slash at its end is added")
 	cmd.Flags().BoolVar(&o.Prune, "prune", false, "delete the keys that SOURCE does not have")
+	cmd.Flags().StringArrayVar(&a.exclude, "exclude", nil,
+		"neither write nor prune the keys that match this `pattern`; may be repeated")
 	a.registerPlan(cmd)
 	cmd.Flags().BoolVar(&a.numberedLists, "numbered-lists", false,
 		"give each element of a list its own key, as Traefik expects")
@@ -116,7 +124,7 @@ func (a *applyCommand) registerPlan(cmd *cobra.Command) {
 	}
 }
 
-// readSource sets the items and the omitted keys.
+// readSource sets the source and the items.
 func (a *applyCommand) readSource(cmd *cobra.Command, paths []string) error {
 	keys, err := a.readKeys(cmd, paths)
 	if exit, isExplained := errors.AsType[*ExitError](err); isExplained {
@@ -128,8 +136,7 @@ func (a *applyCommand) readSource(cmd *cobra.Command, paths []string) error {
 	a.options.Items = keys.Items
 	a.options.Flags = keys.Flags
 	a.options.TTLs = keys.TTLs
-	a.omitted = keys.Omitted
-	a.pulled = keys.Pulled
+	a.source = keys
 	return nil
 }
 
@@ -145,6 +152,7 @@ func (a *applyCommand) readKeys(cmd *cobra.Command, paths []string) (kvsource.Ke
 	keys, err := kvsource.Read(paths[0], cmd.InOrStdin(), kvsource.Options{
 		Prefix:        a.options.Prefix,
 		NumberedLists: a.numberedLists,
+		Exclude:       a.exclude,
 	})
 	if err == nil && !a.noVerify {
 		err = checkItems(cmd.Context(), keys.Items)
@@ -230,23 +238,26 @@ func (a *applyCommand) report(cmd *cobra.Command, r client.ApplyResult) error {
 		}
 	}
 	doc := map[string]any{
-		"from":          r.From,
-		"transactions":  r.Transactions,
-		"differences":   r.Differences,
-		"created":       r.Created,
-		"updated":       r.Updated,
-		"deleted":       r.Deleted,
-		"unchanged":     r.Unchanged,
-		"extra":         r.Extra,
-		"skipped":       r.Skipped,
-		"conflicts":     r.Conflicts,
-		"withheld":      r.Withheld,
-		"extra_keys":    keyObjects(r.ExtraKeys),
-		"skipped_keys":  keyObjects(r.SkippedKeys),
-		"conflict_keys": r.ConflictKeys,
-		"omitted_keys":  keyObjects(a.omitted),
-		"keys":          r.Keys,
-		"author":        r.Author,
+		"from":           r.From,
+		"transactions":   r.Transactions,
+		"differences":    r.Differences,
+		"created":        r.Created,
+		"updated":        r.Updated,
+		"deleted":        r.Deleted,
+		"unchanged":      r.Unchanged,
+		"extra":          r.Extra,
+		"skipped":        r.Skipped,
+		"conflicts":      r.Conflicts,
+		"withheld":       r.Withheld,
+		"extra_keys":     keyObjects(r.ExtraKeys),
+		"skipped_keys":   keyObjects(r.SkippedKeys),
+		"conflict_keys":  r.ConflictKeys,
+		"omitted_keys":   keyObjects(a.source.Omitted),
+		"ignored_keys":   keyObjects(a.source.Ignored),
+		"excluded_keys":  keyObjects(a.source.Excluded),
+		"respelled_keys": keyObjects(a.source.Respelled),
+		"keys":           r.Keys,
+		"author":         r.Author,
 	}
 	if !r.HistoryExcluded {
 		addUndo(cmd, doc, r.Indexes, r.LastIndex)
@@ -308,8 +319,14 @@ func (a *applyCommand) describe(r client.ApplyResult, isPlan bool) string {
 	if a.fromBackup {
 		omitted = "keys that are omitted, because they were to end with a session"
 	}
-	const named = 10 // as in the other lists; --json has all
-	return text + keysLine(omitted, a.omitted[:min(len(a.omitted), named)], uint64(len(a.omitted)))
+	line := func(what string, all []string) string {
+		const named = 10 // as in the other lists; --json has all
+		return keysLine(what, all[:min(len(all), named)], uint64(len(all)))
+	}
+	return text + line(omitted, a.source.Omitted) +
+		line("files that are left out, because they are hidden or leftovers", a.source.Ignored) +
+		line("names that --exclude leaves out", a.source.Excluded) +
+		line("keys whose files have their names in another Unicode form", a.source.Respelled)
 }
 
 // replacedLines returns further lines about the keys that someone has changed by hand, for

@@ -38,6 +38,9 @@ func (a *applyCommand) chooseSource(cmd *cobra.Command, paths []string) error {
 		if a.numberedLists {
 			return usage(cmd, "--numbered-lists is for YAML and JSON, not for a backup")
 		}
+		if len(a.exclude) > 0 {
+			return usage(cmd, "--exclude is not for a backup; apply longer prefixes one by one")
+		}
 		return cmp.Or(notEmpty(cmd, "until"), notEmpty(cmd, "cluster"))
 	}
 	for _, name := range []string{"until", "cluster", "allow-unencrypted", "key-file", "config"} {

@@ -27,7 +27,6 @@ const maxMergeNamed = 10
 
 // pulledSource has what `kv apply` needs for a directory of `kv pull`.
 type pulledSource struct {
-	pulled    *kvsource.Pulled // nil for any other source
 	overwrite bool
 	// merges is set if the apply keeps what others have changed since the pull.
 	merges bool
@@ -38,12 +37,12 @@ func (p *pulledSource) registerPulled(cmd *cobra.Command) {
 		"for a pulled directory, also revert what others have changed since the pull")
 }
 
-// executeSource is execute. For a pulled directory, it first merges the files with the stored keys.
+// executeSource is execute. If the source needs it, it first merges that with the stored keys.
 func (a *applyCommand) executeSource(cmd *cobra.Command, c *client.Client) error {
-	if a.pulled == nil {
+	o := &a.options
+	if !a.source.NeedsStored(o.Prune) {
 		return a.execute(cmd, c)
 	}
-	o := &a.options
 	state, err := a.firstState(cmd.Context(), c, o.Prefix)
 	if err != nil {
 		return err
@@ -57,10 +56,13 @@ func (a *applyCommand) executeSource(cmd *cobra.Command, c *client.Client) error
 			return err
 		}
 	}
-	if !a.pulled.IsFrom(state.Cluster, o.Prefix) {
+	if err := a.source.Respell(state.Entries); err != nil {
+		return invalidSource(err)
+	}
+	if a.source.Pulled == nil || !a.source.Pulled.IsFrom(state.Cluster, o.Prefix) {
 		return a.executeWhole(cmd, c, state)
 	}
-	edits := a.pulled.Edits(o.Prefix, o.Items, o.Prune)
+	edits := a.source.Edits(o.Prune)
 	if a.overwrite {
 		err = a.executeWhole(cmd, c, state)
 	} else {
@@ -89,22 +91,20 @@ func stateAt(
 	return client.PrefixState{Index: meta.Index, Cluster: cluster, Entries: entries}, nil
 }
 
-// executeWhole makes the prefix equal to the files, as for any other directory.
+// executeWhole makes the prefix equal to the source, whatever others have changed.
 func (a *applyCommand) executeWhole(cmd *cobra.Command, c *client.Client, state client.PrefixState) error {
-	if a.pulled.Incomplete && a.options.Prune {
+	if a.source.Pulled != nil && a.source.Pulled.Incomplete && a.options.Prune {
 		return &ExitError{Code: exitUsage, Err: fmt.Errorf("kv apply: the last `konsul kv pull` to %q could not "+
 			"write or read every key, and --prune would delete these keys; omit --prune, or pull again without "+
-			"errors and with a token that may read the whole prefix", a.pulled.Path)}
+			"errors and with a token that may read the whole prefix", a.source.Pulled.Path)}
 	}
-	kvsource.Merge{Items: a.options.Items, TTLs: a.options.TTLs}.KeepFolders(state.Entries)
-	return a.execute(cmd, c)
+	return a.executeMerge(cmd, c, a.source.Replace(state.Entries), state)
 }
 
-// executeEdits writes only what the user has changed. The node compares with the merged state, so
-// it also keeps the writes that follow it.
+// executeEdits writes only what the user has changed.
 func (a *applyCommand) executeEdits(cmd *cobra.Command, c *client.Client, state client.PrefixState) error {
 	o := &a.options
-	m := a.pulled.Merge(o.Prefix, o.Items, state.Entries, o.Prune)
+	m := a.source.Merge(state.Entries, o.Prune)
 	conflict := a.conflictError(cmd, c, m.Conflicts)
 	if conflict != nil && !o.Partial {
 		return conflict
@@ -117,27 +117,28 @@ func (a *applyCommand) executeEdits(cmd *cobra.Command, c *client.Client, state 
 		fmt.Fprintln(cmd.ErrOrStderr(), "keys that differ from the last pull, and are kept:",
 			someKeys(m.Newer[:min(len(m.Newer), maxMergeNamed)], uint64(len(m.Newer))))
 	}
-	o.From, o.Cluster, a.merges = client.Point{Index: state.Index}, state.Cluster, true
-	var err error
-	if o.Prune && m.Removes { // a deletion needs all items, because it is a missing one
-		o.Items, o.TTLs = m.Items, m.TTLs
-		err = a.execute(cmd, c)
-	} else {
-		err = a.executeOnlyEdited(cmd, c, m, state.Entries)
-	}
-	return cmp.Or(err, conflict)
+	a.merges = true
+	return cmp.Or(a.executeMerge(cmd, c, m, state), conflict)
 }
 
-// executeOnlyEdited sends no other key, so a write of one, such as a heartbeat, is no conflict.
-// It counts those keys itself.
-func (a *applyCommand) executeOnlyEdited(
-	cmd *cobra.Command, c *client.Client, m kvsource.Merge, stored map[string]client.Entry,
+// executeMerge writes a merge. The node compares with the merged state, so it also keeps the writes
+// that follow it.
+func (a *applyCommand) executeMerge(
+	cmd *cobra.Command, c *client.Client, m kvsource.Merge, state client.PrefixState,
 ) error {
+	o := &a.options
+	o.From, o.Cluster = client.Point{Index: state.Index}, state.Cluster
+	if o.Prune && m.Removes { // a deletion needs all items, because it is a missing one
+		o.Items, o.TTLs = m.Items, m.TTLs
+		return a.execute(cmd, c)
+	}
+	// The node gets no other key, so a write of one, such as a heartbeat, is no conflict. We count
+	// those keys ourselves.
 	maps.DeleteFunc(m.TTLs, func(key string, _ time.Duration) bool {
 		_, isEdited := m.Edited[key]
 		return !isEdited
 	})
-	extra := slices.DeleteFunc(slices.Sorted(maps.Keys(stored)), func(key string) bool {
+	extra := slices.DeleteFunc(slices.Sorted(maps.Keys(state.Entries)), func(key string) bool {
 		_, isItem := m.Items[key]
 		return isItem
 	})
@@ -177,7 +178,7 @@ func (a *applyCommand) conflictError(cmd *cobra.Command, c *client.Client, keys 
 	cause := "these keys and their files have both changed since the pull"
 	advice := "move these files away, pull again, and repeat your edits in the new files; the pull keeps your " +
 		"other edits"
-	if a.pulled.Base == nil {
+	if a.source.Pulled.Base == nil {
 		cause = "these keys differ from their files, and the pull has not recorded what it wrote"
 		advice = "copy your edits elsewhere and pull again, or check the differences with `--overwrite --dry-run` " +
 			"and write them with --overwrite"
@@ -195,7 +196,7 @@ func (a *applyCommand) conflictError(cmd *cobra.Command, c *client.Client, keys 
 func (a *applyCommand) recordApplied(cmd *cobra.Command, c *client.Client, edits map[string]kvdir.Hash, complete bool) {
 	if !complete && len(edits) > 0 {
 		state, err := a.firstState(cmd.Context(), c, a.options.Prefix)
-		if err != nil || a.pulled.Base == nil || !a.pulled.IsFrom(state.Cluster, a.options.Prefix) {
+		if err != nil || a.source.Pulled.Base == nil || !a.source.Pulled.IsFrom(state.Cluster, a.options.Prefix) {
 			return // the repeated command records them
 		}
 		maps.DeleteFunc(edits, func(name string, hash kvdir.Hash) bool {
@@ -205,7 +206,7 @@ func (a *applyCommand) recordApplied(cmd *cobra.Command, c *client.Client, edits
 	if len(edits) == 0 {
 		return
 	}
-	err := kvdir.RecordApplied(a.pulled.Path, edits)
+	err := kvdir.RecordApplied(a.source.Pulled.Path, edits)
 	if err != nil && !errors.Is(err, kvdir.ErrBusy) {
 		fmt.Fprintf(cmd.ErrOrStderr(), "warning: the apply is not recorded in the directory, so pull again before "+
 			"the next edit: %s\n", Reason(err))

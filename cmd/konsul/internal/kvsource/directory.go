@@ -2,11 +2,14 @@ package kvsource
 
 import (
 	"errors"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
 	"time"
+
+	"golang.org/x/text/unicode/norm"
 
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/cmd/konsul/internal/kvdir"
@@ -18,6 +21,8 @@ import (
 type directory struct {
 	*reader
 	root string // absolute, and without symbolic links
+	// pulled has the files that `kv pull` has written, and their folders with a slash at the end.
+	pulled map[string]bool
 }
 
 // read adds the files, and what `kv pull` has recorded about their keys.
@@ -27,6 +32,11 @@ func (d directory) read() error {
 	pulled, err := kvdir.ReadMetadata(d.root)
 	if err != nil {
 		return err
+	}
+	d.pulled, d.ignored = map[string]bool{}, map[string]bool{}
+	for name := range pulled.Base {
+		d.pulled[d.Prefix+name] = true
+		addFolders(d.pulled, d.Prefix+name)
 	}
 	if err := d.walk(d.root, d.Prefix, 0); err != nil {
 		return err
@@ -47,16 +57,37 @@ func (d directory) walk(dir, prefix string, depth int) error {
 	entries, err := os.ReadDir(dir)
 	for _, entry := range entries {
 		path := filepath.Join(dir, entry.Name())
-		d.report(strconv.Quote(path), d.visit(path, prefix+entry.Name(), depth))
+		d.report(strconv.Quote(path), d.visit(path, prefix+entry.Name(), entry, depth))
 	}
 	return err
 }
 
-func (d directory) visit(path, key string, depth int) error {
+// skips reports whether an entry is left out, and records it.
+func (d directory) skips(key string, entry fs.DirEntry) bool {
+	name, shown := entry.Name(), key
+	if entry.IsDir() {
+		shown += "/"
+	}
+	switch {
+	case routine.MatchString(name):
+	case d.excludes(shown):
+		d.Excluded = append(d.Excluded, shown)
+	case strings.HasPrefix(name, "."), leftover.MatchString(name) && !d.pulled[shown]:
+		d.Ignored = append(d.Ignored, shown)
+	default:
+		return false
+	}
+	d.size += len(key)
+	d.ignored[norm.NFC.String(key)] = true
+	return true
+}
+
+func (d directory) visit(path, key string, entry fs.DirEntry, depth int) error {
 	err := d.step(depth)
-	if err != nil || strings.HasPrefix(filepath.Base(path), ".") {
+	if err != nil || d.skips(key, entry) {
 		return err
 	}
+	d.hasSpellings = d.hasSpellings || hasSpellings(entry.Name())
 	target, err := resolveWithin(d.root, path)
 	if err != nil {
 		return err

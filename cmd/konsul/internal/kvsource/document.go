@@ -42,6 +42,8 @@ func (r *reader) readDocument(in io.Reader) error {
 		return fmt.Errorf("%w; %s", err, storeWhole)
 	case err != nil, root == nil:
 		return err
+	case isEtcdDump(root):
+		return errEtcdDump
 	case isExport(root, r.Prefix):
 		r.addExport(root)
 	case isConsulExport(root):

@@ -20,12 +20,12 @@ type Pulled struct {
 	Path string
 }
 
-// Merge is a stored state with the edits of a pulled directory.
+// Merge is a stored state with the changes of a source.
 type Merge struct {
 	// Items and TTLs describe all keys, so an apply to that state changes only the edited ones.
 	Items map[string][]byte
 	TTLs  map[string]time.Duration
-	// Edited has the items that differ from that state.
+	// Edited has the items that may differ from that state.
 	Edited map[string][]byte
 	// Removes reports that Items lacks keys of that state.
 	Removes bool
@@ -35,9 +35,35 @@ type Merge struct {
 	Newer []string
 }
 
-// Edits returns the files that differ from the base, by name. A deleted file has the zero Hash, and
-// counts only with prune. files has the contents by their keys.
-func (p *Pulled) Edits(prefix string, files map[string][]byte, prune bool) map[string]kvdir.Hash {
+// NeedsStored reports whether the apply depends on the stored keys. It must then call Respell, and
+// Merge or Replace.
+func (k *Keys) NeedsStored(prune bool) bool {
+	return k.Pulled != nil || k.hasSpellings || len(k.patterns) > 0 || (prune && len(k.ignored) > 0)
+}
+
+// Replace puts the items in the place of all stored keys, except for those that are left out.
+func (k *Keys) Replace(stored map[string]client.Entry) Merge {
+	m := Merge{Items: maps.Clone(k.Items), TTLs: map[string]time.Duration{}, Edited: k.Items}
+	maps.Copy(m.TTLs, k.TTLs)
+	for key, entry := range stored {
+		if k.leavesOut(key) {
+			m.keep(key, entry)
+		}
+	}
+	if k.Pulled != nil {
+		m.keepFolders(stored)
+	}
+	for key := range stored {
+		_, isItem := m.Items[key]
+		m.Removes = m.Removes || !isItem
+	}
+	return m
+}
+
+// Edits returns the files of a pulled directory that differ from the base, by name. A deleted file
+// has the zero Hash, and counts only with prune.
+func (k *Keys) Edits(prune bool) map[string]kvdir.Hash {
+	p, prefix, files := k.Pulled, k.prefix, k.Items
 	edits := map[string]kvdir.Hash{}
 	for key, content := range files {
 		name, hash := strings.TrimPrefix(key, prefix), kvdir.HashOf(content)
@@ -46,7 +72,7 @@ func (p *Pulled) Edits(prefix string, files map[string][]byte, prune bool) map[s
 		}
 	}
 	for name := range p.Base {
-		if _, exists := files[prefix+name]; !exists && prune {
+		if _, exists := files[prefix+name]; !exists && prune && !k.leavesOut(prefix+name) {
 			edits[name] = kvdir.Hash{}
 		}
 	}
@@ -62,16 +88,17 @@ func StoredHash(stored map[string]client.Entry, key string) kvdir.Hash {
 	return kvdir.HashOf(entry.Value)
 }
 
-// Merge combines the files with all keys that are stored below the prefix of the pull. If the base
-// is unknown, every difference is a conflict.
-func (p *Pulled) Merge(prefix string, files map[string][]byte, stored map[string]client.Entry, prune bool) Merge {
+// Merge combines the files of a pulled directory with all keys that are stored below the prefix of
+// the pull. If the base is unknown, every difference is a conflict.
+func (k *Keys) Merge(stored map[string]client.Entry, prune bool) Merge {
+	p, prefix, files := k.Pulled, k.prefix, k.Items
 	m := Merge{Items: map[string][]byte{}, TTLs: map[string]time.Duration{}, Edited: map[string][]byte{}}
-	edits := p.Edits(prefix, files, prune)
+	edits := k.Edits(prune)
 	names := map[string]kvdir.Hash{}
 	maps.Copy(names, p.Base)
 	maps.Copy(names, edits)
 	for key, entry := range stored {
-		if !kvdir.IsFolderKey(key, entry.Value) {
+		if !kvdir.IsFolderKey(key, entry.Value) || k.leavesOut(key) {
 			m.keep(key, entry)
 			names[strings.TrimPrefix(key, prefix)] = kvdir.Hash{}
 		}
@@ -81,7 +108,7 @@ func (p *Pulled) Merge(prefix string, files map[string][]byte, stored map[string
 		content, hasFile := files[key]
 		mine, isEdited := edits[name]
 		switch theirs := StoredHash(stored, key); {
-		case isEdited && mine == theirs:
+		case isEdited && mine == theirs, k.leavesOut(key):
 		case p.Base == nil && (hasFile || prune), isEdited && theirs != p.Base[name]:
 			m.Conflicts = append(m.Conflicts, key)
 		case theirs != p.Base[name]:
@@ -97,7 +124,7 @@ func (p *Pulled) Merge(prefix string, files map[string][]byte, stored map[string
 			}
 		}
 	}
-	m.KeepFolders(stored)
+	m.keepFolders(stored)
 	return m
 }
 
@@ -109,9 +136,9 @@ func (m Merge) keep(key string, entry client.Entry) {
 	}
 }
 
-// KeepFolders adds the stored keys of folders, which have no files. It leaves out a folder whose
+// keepFolders adds the stored keys of folders, which have no files. It leaves out a folder whose
 // last keys the items lack, so that it is pruned with them.
-func (m Merge) KeepFolders(stored map[string]client.Entry) {
+func (m Merge) keepFolders(stored map[string]client.Entry) {
 	had, has := map[string]bool{}, map[string]bool{}
 	for key, entry := range stored {
 		if !kvdir.IsFolderKey(key, entry.Value) {

@@ -8,8 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"path/filepath"
-	"strings"
 
 	"go.yaml.in/yaml/v3"
 
@@ -21,8 +19,11 @@ import (
 // parse returns the root of a document; nil if it is empty.
 func parse(name string, text []byte) (*yaml.Node, error) {
 	// The YAML parser refuses some valid JSON, such as surrogate pairs, and accepts mistakes in it.
-	if strings.EqualFold(filepath.Ext(name), ".json") || json.Valid(text) {
+	if syntax.Of(name) == syntax.JSON || json.Valid(text) {
 		return parseJSON(text)
+	}
+	if err := checkYAML(name, text); err != nil {
+		return nil, err
 	}
 	root, err := yamldoc.Parse(text)
 	if err == nil || errors.Is(err, yamldoc.ErrSecondDocument) || len(text) > textfile.Document {

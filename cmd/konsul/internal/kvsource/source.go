@@ -39,6 +39,8 @@ type Options struct {
 	// NumberedLists gives each element of a list its own key, such as ports/0. By default a list is
 	// one value in JSON.
 	NumberedLists bool
+	// Exclude has patterns, as in .gitignore, for the keys without the prefix.
+	Exclude []string
 }
 
 // Keys are the contents of a source.
@@ -51,14 +53,33 @@ type Keys struct {
 	// Omitted has the keys that a document names without a value. An unset variable of a template
 	// also leaves such a name, so the user should see them. ReadBackup also omits keys.
 	Omitted []string
+	// Ignored has the keys of hidden files and of leftovers, and Excluded those that match a
+	// pattern. A directory is one entry, which ends with a slash.
+	Ignored, Excluded []string
+	// Respelled has the keys that Respell has changed.
+	Respelled []string
 	// Pulled is nil unless the source is a directory from `kv pull`.
 	Pulled *Pulled
+
+	prefix   string
+	patterns []pattern
+	// ignored has the composed keys of all files and directories that are left out.
+	ignored map[string]bool
+	// hasSpellings is set if the name of a file has more than one form in Unicode.
+	hasSpellings bool
 }
 
 // Read returns the keys of a source. The path "-" is a document on stdin. A source without keys is
 // an error. The error has one line for each problem, with the file and the line number.
 func Read(path string, stdin io.Reader, o Options) (Keys, error) {
-	r := reader{Options: o, Keys: Keys{Items: map[string][]byte{}}, name: path}
+	r := reader{Options: o, Keys: Keys{Items: map[string][]byte{}, prefix: o.Prefix}, name: path}
+	for _, text := range o.Exclude {
+		p, err := parsePattern(text)
+		if err != nil {
+			return Keys{}, err
+		}
+		r.patterns = append(r.patterns, p)
+	}
 	var err error
 	if path == "-" {
 		r.name = "standard input"
@@ -71,6 +92,9 @@ func Read(path string, stdin io.Reader, o Options) (Keys, error) {
 		return Keys{}, fmt.Errorf("%s: %w", r.name, err)
 	case len(r.problems) > 0:
 		return Keys{}, errors.New(strings.Join(r.problems, "\n"))
+	case len(r.Items) == 0 && len(r.Ignored)+len(r.Excluded) > 0:
+		return Keys{}, fmt.Errorf("%s has only names that are hidden, leftovers or excluded, such as %.200q",
+			r.name, slices.Concat(r.Ignored, r.Excluded)[0])
 	case len(r.Items) == 0:
 		return Keys{}, fmt.Errorf("%s has no keys with a value; "+
 			"to remove all keys of a prefix, use `konsul kv delete --prefix`", r.name)
@@ -105,7 +129,7 @@ func (r *reader) readPath(path string) error {
 		return err
 	}
 	if info.IsDir() {
-		return directory{r, target}.read()
+		return directory{reader: r, root: target}.read()
 	}
 	return r.readDocument(file)
 }
@@ -137,6 +161,9 @@ func (r *reader) add(key string, value []byte) error {
 	_, exists := r.Items[key]
 	r.size += len(key) + len(value)
 	switch {
+	case r.excludes(key):
+		r.Excluded = append(r.Excluded, key)
+		return r.checkSize()
 	case exists:
 		return fmt.Errorf("the key %.200q is defined twice", key)
 	case len(key) > client.MaxKeyLen:

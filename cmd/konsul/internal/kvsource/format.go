@@ -1,0 +1,47 @@
+package kvsource
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"regexp"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/neogan74/konsul/internal/syntax"
+)
+
+// Many files of other formats parse as YAML or JSON. They would become keys that their authors did
+// not mean, and --prune would delete the real ones.
+
+var (
+	// assignment matches a line of a .env, .properties, .ini or .toml file.
+	assignment = regexp.MustCompile(`(?m)^(export +)?[\w.-]+[ \t]*=`)
+
+	errEtcdDump = errors.New("it is a dump of etcd, which an apply does not read; " +
+		"`konsul import` reads the output of `etcdctl get \"\" --prefix -w json`")
+)
+
+// checkYAML returns an error unless a text that is not JSON is meant as YAML.
+func checkYAML(name string, text []byte) error {
+	switch extension := filepath.Ext(name); {
+	case syntax.Of(name) == syntax.YAML:
+		return nil
+	case extension != "":
+		return fmt.Errorf("an apply reads YAML and JSON, and not the format %q; convert the file or, "+
+			"if it is YAML, end its name in .yaml; %s", extension, storeWhole)
+	}
+	at := assignment.FindIndex(text)
+	if at == nil {
+		return nil
+	}
+	return fmt.Errorf("line %d: an apply reads YAML and JSON, and not the format NAME=VALUE; "+
+		"write NAME: VALUE, or put a name with = in quotes", 1+bytes.Count(text[:at[0]], []byte("\n")))
+}
+
+// isEtcdDump reports whether a document is from `etcdctl get` with -w json or -w fields.
+func isEtcdDump(root *yaml.Node) bool {
+	has := func(n *yaml.Node, a, b string) bool { return !field(n, a).IsZero() && !field(n, b).IsZero() }
+	return has(field(root, "header"), "cluster_id", "revision") || has(root, "ClusterID", "RaftTerm")
+}
