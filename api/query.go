@@ -141,9 +141,11 @@ func (q *Query) Point(name string) (wire.Point, error) {
 		return wire.Point{}, nil
 	}
 	p, err := wire.ParsePoint(v)
-	if err != nil {
+	if before, offset, ok := strings.CutLast(v, " "); err != nil && ok {
 		// The plus sign of a time zone becomes a space unless the client has escaped it.
-		p, err = wire.ParsePoint(strings.ReplaceAll(v, " ", "+"))
+		if p, err := wire.ParsePoint(before + "+" + offset); err == nil {
+			return p, nil
+		}
 	}
 	if err != nil {
 		return p, apierror.BadRequest("parameter %s %v", name, err)
@@ -151,15 +153,15 @@ func (q *Query) Point(name string) (wire.Point, error) {
 	return p, nil
 }
 
-// Duration returns a parameter that is a Go duration ("30s") and not negative.
+// Duration returns a parameter that is a duration, such as "30s".
 func (q *Query) Duration(name string) (d time.Duration, given bool, err error) {
 	v, ok := q.Text(name)
 	if !ok {
 		return 0, false, nil
 	}
-	d, err = time.ParseDuration(v)
-	if err != nil || d < 0 {
-		return 0, false, BadDuration("parameter "+name, "30s")
+	d, err = wire.ParseDuration(v)
+	if err != nil {
+		return 0, false, apierror.BadRequest("parameter %s %v", name, err)
 	}
 	return d, true, nil
 }
@@ -186,8 +188,3 @@ var paramHints = map[string]string{
 }
 
 const inList = "; keys that start with P are listed by GET /kv?prefix=P"
-
-// BadDuration returns the error for a parameter or a field that is not a duration.
-func BadDuration(name, example string) error {
-	return apierror.BadRequest("%s must be a duration such as %s, and not negative", name, example)
-}

@@ -136,8 +136,8 @@ func Explain(err error) error {
 		return apierror.BadRequest("malformed JSON: %v", err)
 	case errors.Is(e.Err, json.ErrUnknownName):
 		return apierror.BadRequest("malformed JSON: unknown field %s", field(e.JSONPointer))
-	case e.GoType == reflect.TypeFor[wire.Duration]():
-		return apierror.BadRequest(`malformed JSON: %s: must be a duration such as "30s", and not negative`,
+	case e.GoType == reflect.TypeFor[wire.Duration]() && e.JSONKind != '"':
+		return apierror.BadRequest(`malformed JSON: %s: must be a duration with a unit, in quotes, such as "30s"`,
 			field(e.JSONPointer))
 	case e.Err != nil:
 		return apierror.BadRequest("malformed JSON: %s: %.200v", field(e.JSONPointer), e.Err)

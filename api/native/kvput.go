@@ -187,11 +187,12 @@ func (p *put) decodeField(f jsonbody.Field, value *wire.EncodedValue) (err error
 		p.Flags, err = f.Uint()
 	case "ttl":
 		text, err = f.Text()
-		if err == nil {
-			err = (*wire.Duration)(&p.TTL).UnmarshalText(text)
-		}
 		if err != nil {
-			err = api.BadDuration("ttl", `"30s"`)
+			return apierror.BadRequest(`ttl must be a duration with a unit, in quotes, such as "30s"`)
+		}
+		p.TTL, err = wire.ParseDuration(string(text))
+		if err != nil {
+			return apierror.BadRequest("ttl %v", err)
 		}
 	default:
 		err = f.Invalid("is unknown")

@@ -2055,11 +2055,15 @@ components:
       type: string
       minLength: 1
       example: "1"
-      description: A state of the history, as an index, a time such as `2026-03-01T09:30:00Z`, or an age such as `10m`.
+      description: A state of the history, as an index, a time with its zone such as `2026-03-01T09:30:00Z`, or an age such as `10m` or `2d`. A number is always an index.
     Count: {type: integer, format: int64, minimum: 0}
     Flags: {type: integer, format: uint64, minimum: 0, description: A number that is stored with an entry for the client.}
     Bytes: {type: string, format: binary}
-    Duration: {type: string, pattern: "^(0|([0-9]+([.][0-9]+)?(ns|us|µs|ms|s|m|h))+)$", example: 1m30s}
+    Duration:
+      type: string
+      pattern: "^(0|([0-9]+([.][0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$"
+      example: 1m30s
+      description: Numbers with units. In a request it may begin with days, as in `7d` or `1d12h`. A response has no days.
     Name: {type: string, minLength: 1, maxLength: 128, description: Printable text without a slash.}
     Id: {type: string, minLength: 1, maxLength: 512, description: Printable text.}
     Encoding:

@@ -2,6 +2,7 @@ package ui
 
 import (
 	"cmp"
+	"errors"
 	"net/http"
 	"slices"
 	"strings"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/service/apierror"
 	"github.com/neogan74/konsul/service/kv"
 )
 
@@ -156,5 +158,8 @@ func isIdle(c *call, o kv.LogOptions) (bool, error) {
 	o.Since = wire.Point{Index: shown}
 	o.Limit = 1
 	log, err := c.ui.svc.KV.Log(c.Context(), c.Caller(), c.readOptions(), o)
+	if e, ok := errors.AsType[*apierror.Error](err); ok && e.NewestIndex != nil {
+		return false, nil // the page shows a cluster that has been replaced
+	}
 	return len(log.Changes) == 0 && len(log.Events) == 0 && log.Next == "" && log.Oldest <= shown, err
 }

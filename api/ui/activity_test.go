@@ -221,6 +221,7 @@ func TestTheRefreshOfAnIdlePageHasNoContent(t *testing.T) {
 	refresh := target + "&shown=" + submatch(`data-shown="(\d+)"`, source(s, target))
 	setKeys(s, "", "v", "other")
 	require.Equal(t, 204, s.Get(refresh).Status)
+	require.Contains(t, source(s, target+"&shown=1000000"), "key=app%2Fa", "a page of an earlier cluster")
 	setKeys(s, "", "v", "app/b")
 	require.Contains(t, source(s, refresh), "key=app%2Fb")
 }

@@ -6,9 +6,7 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
-	"time"
 
-	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/security/acl"
@@ -91,9 +89,9 @@ func readDraft(c *call, key string, value []byte) (d draft, err error) {
 	if err != nil {
 		return d, err
 	}
-	d.TTL, err = time.ParseDuration(cmp.Or(c.get("ttl"), "0"))
+	d.TTL, err = wire.ParseDuration(cmp.Or(c.get("ttl"), "0"))
 	if err != nil {
-		return d, api.BadDuration("the TTL", "10m")
+		return d, apierror.BadRequest("the TTL %v", err)
 	}
 	d.Problem, err = checkSyntax(c, key, value)
 	return d, err

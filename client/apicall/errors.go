@@ -252,11 +252,11 @@ func DecodeError(status int, header http.Header, body []byte) *Error {
 	e.ModifyIndex = orZero(b.ModifyIndex)
 	e.Limit = int64(orZero(b.Limit))
 	e.OldestIndex = orZero(b.OldestIndex)
-	e.OldestTime, _ = time.Parse(time.RFC3339, b.OldestTime) // zero if it is missing
+	e.OldestTime, _ = wire.ParseTime(b.OldestTime) // zero if it is missing
 	e.NewestIndex = orZero(b.NewestIndex)
 	e.Written = orZero(b.KV)
 	e.Index = orZero(b.Index)
-	e.Wait, _ = time.ParseDuration(b.Wait) // 0 if it is missing
+	e.Wait, _ = wire.ParseDuration(b.Wait) // 0 if it is missing
 	if b.Code == wire.CodeWithheld {
 		e.result, e.isResult = body, true
 	}

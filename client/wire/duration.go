@@ -35,15 +35,15 @@ func ParseDuration(text string) (time.Duration, error) {
 	text = strings.TrimSpace(text)
 	var days time.Duration
 	if number, rest, ok := strings.Cut(text, "d"); ok && isNumber(number) {
-		hours, err := time.ParseDuration(number + "h") //nolint:forbidigo // this is the one parser
+		hours, err := time.ParseDuration(number + "h")
 		if err != nil || hours > math.MaxInt64/24 {
 			return 0, errDuration
 		}
 		days, text = 24*hours, "0s"+rest
 	}
-	d, err := time.ParseDuration(text) //nolint:forbidigo // this is the one parser
+	d, err := time.ParseDuration(text)
 	switch {
-	case d < 0 || err != nil && strings.HasPrefix(text, "-"):
+	case d < 0, err != nil && strings.HasPrefix(text, "-"):
 		return 0, errNegative
 	case err != nil && isNumber(text):
 		return 0, errNoUnit

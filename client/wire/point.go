@@ -21,37 +21,31 @@ type Point struct {
 var errPoint = errors.New("must be an index from 1 on, a time such as 2026-03-01T09:30:00Z, " +
 	"or an age such as 10m or 2d")
 
-// ConsoleTimeLayout is the format of the times on the console's pages.
-const ConsoleTimeLayout = "2006-01-02 15:04:05 UTC"
+// ageWords turns an age as Konsul prints it, such as "3 h 5 min ago", into a duration.
+var ageWords = strings.NewReplacer(" days ago", "d", " h ", "h", " min ago", "m", " s ago", "s", " ago", "")
 
-// ParsePoint parses an index, a time in RFC 3339 or ConsoleTimeLayout, a positive duration, or a
-// number of days such as "2d". A time of the console means the end of its second, so that the state
-// includes the change from which it was copied.
+// ParsePoint parses an index, a time for ParseTime, or an age: a duration above 0, which "ago" may
+// follow. A time in exactly ConsoleTimeLayout means the end of its second, so that the state
+// includes the change from which it was copied. Any other time is exact: a script that notes the
+// time and then writes expects the state before that write.
 //
 // The text of the error continues a sentence that begins with the name of the parameter.
 func ParsePoint(text string) (Point, error) {
+	text = strings.TrimSpace(text)
 	if index, err := strconv.ParseUint(text, 10, 64); err == nil && index > 0 {
 		return Point{Index: index}, nil
 	}
-	if t, err := time.Parse(time.RFC3339, text); err == nil && !t.IsZero() {
-		return Point{Time: t}, nil
-	}
-	if t, err := time.Parse(ConsoleTimeLayout, text); err == nil {
-		if t.Nanosecond() == 0 {
-			t = t.Add(time.Second - time.Microsecond)
-		}
-		return Point{Time: t}, nil
-	}
-	if number, ok := strings.CutSuffix(text, "d"); ok {
-		// 16 bits of days cannot overflow a Duration.
-		if days, err := strconv.ParseUint(number, 10, 16); err == nil && days > 0 {
-			return Point{Ago: time.Duration(days) * 24 * time.Hour}, nil
-		}
-	}
-	if age, err := time.ParseDuration(text); err == nil && age > 0 {
+	if age, err := ParseDuration(ageWords.Replace(text)); err == nil && age > 0 {
 		return Point{Ago: age}, nil
 	}
-	return Point{}, errPoint
+	t, err := ParseTime(text)
+	if errors.Is(err, errTime) {
+		err = errPoint
+	}
+	if err == nil && text == t.Format(ConsoleTimeLayout) {
+		t = t.Add(time.Second - time.Microsecond)
+	}
+	return Point{Time: t}, err
 }
 
 // IsZero reports whether p selects the newest state.
@@ -80,10 +74,3 @@ func (p Point) String() string {
 	}
 	return ""
 }
-
-// TimeLayout is the layout of FormatTime, for a time in UTC.
-const TimeLayout = "2006-01-02T15:04:05.000000Z"
-
-// FormatTime returns the time of a change as the API shows it: RFC 3339 in UTC, with microseconds.
-// A time that is cut to seconds would select the state before the change.
-func FormatTime(t time.Time) string { return t.UTC().Format(TimeLayout) }

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/client"
@@ -45,5 +47,34 @@ func TestPrintedTimesCanBeCopied(t *testing.T) {
 		require.Contains(t, printed, "created", command)
 		require.Equal(t, "bad", kv("get k --at "+timeIn(printed)).stdout, command)
 		require.Contains(t, kv("rollback --all --to "+timeIn(printed)).stdout, "nothing to undo")
+	}
+}
+
+func TestEveryDurationFlagTakesDaysAndItsDefault(t *testing.T) {
+	var visit func(cmd *cobra.Command)
+	visit = func(cmd *cobra.Command) {
+		cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
+			if f.Value.Type() != "duration" {
+				return
+			}
+			require.NoError(t, f.Value.Set("1d12h"), "%s --%s", cmd.CommandPath(), f.Name)
+			require.NoError(t, f.Value.Set(f.DefValue), "%s --%s", cmd.CommandPath(), f.Name)
+		})
+		for _, sub := range cmd.Commands() {
+			visit(sub)
+		}
+	}
+	visit(rootCommand(program{}, func() {}))
+	t.Setenv("KONSUL_HTTP_ADDR", servertest.New(t).Addr())
+	require.Contains(t, execute(t, "", "kv", "put", "k", "v", "--ttl", "30").stderr, "add ms, s, m, h or d")
+}
+
+func TestTheLogRefusesAUnixTime(t *testing.T) {
+	t.Setenv("KONSUL_HTTP_ADDR", servertest.New(t).Addr())
+	require.Zero(t, execute(t, "", "kv", "put", "k", "v").code)
+	for _, flag := range []string{"--since", "--at"} {
+		refusal := execute(t, "", "kv", "log", flag, "1800000000")
+		require.Equal(t, 2, refusal.code, flag)
+		require.Contains(t, refusal.stderr, "a number is always an index", flag)
 	}
 }

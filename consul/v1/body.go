@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
@@ -170,9 +171,9 @@ func (d *duration) UnmarshalJSON(b []byte) error {
 	if text == "" {
 		return nil
 	}
-	v, err := time.ParseDuration(text)
+	v, err := wire.ParseDuration(text)
 	if err != nil {
-		return fmt.Errorf("invalid duration %q: %w", text, err)
+		return fmt.Errorf("invalid duration %q: it %w", text, err)
 	}
 	*d = duration(v)
 	return nil

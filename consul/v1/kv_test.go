@@ -96,6 +96,7 @@ func TestConsulRequestsThatAreRefused(t *testing.T) {
 	}{
 		{"GET", "/v1/kv/a?stale&consistent", 400, "Cannot specify ?stale with ?consistent"},
 		{"GET", "/v1/kv/a?wait=soon&index=1", 400, "Invalid wait time"},
+		{"GET", "/v1/kv/a?wait=30&index=1", 400, "Invalid wait time: it must be a duration with a unit"},
 		{"GET", "/v1/kv/a?index=x", 400, "Invalid index"},
 		{"GET", "/v1/kv/a?dc=moon", 500, "No path to datacenter"},
 		{"GET", "/v1/kv/a?ns=team", 400, "Invalid query parameter"},

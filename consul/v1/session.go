@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
@@ -80,9 +81,11 @@ func (in *sessionRequest) spec(minTTL time.Duration) (registry.SessionSpec, erro
 		return spec, refuse("Invalid LockDelay %s: it must be a duration such as \"15s\", or a number of seconds",
 			in.LockDelay)
 	}
-	ttl, err := time.ParseDuration(cmp.Or(in.TTL, "0"))
-	validTTL := ttl == 0 || (minTTL <= ttl && ttl <= maxSessionTTL)
-	if err != nil || !validTTL {
+	ttl, err := wire.ParseDuration(cmp.Or(in.TTL, "0"))
+	if err != nil {
+		return spec, refuse500("Invalid Session TTL '%s': it %v", in.TTL, err)
+	}
+	if ttl != 0 && (ttl < minTTL || ttl > maxSessionTTL) {
 		return spec, refuse500("Invalid Session TTL '%s': it must be between %v and %v", in.TTL, minTTL, maxSessionTTL)
 	}
 	if !slices.Contains([]string{"", "release", "delete"}, in.Behavior) {
@@ -112,27 +115,18 @@ func readLockDelay(raw json.RawMessage) (time.Duration, error) {
 	if len(raw) == 0 || string(raw) == "null" {
 		return registry.DefaultLockDelay, nil
 	}
-	var d time.Duration
 	var text string
-	if err := json.Unmarshal(raw, &text); err == nil {
-		d, err = time.ParseDuration(text)
-		if err != nil {
-			return 0, err
-		}
-	} else {
-		var number float64
-		if err := json.Unmarshal(raw, &number); err != nil {
-			return 0, err
-		}
-		if number < 1000 {
-			number *= float64(time.Second)
-		}
-		d = time.Duration(min(number, float64(maxLockDelay)))
+	if json.Unmarshal(raw, &text) == nil {
+		return wire.ParseDuration(text)
 	}
-	if d < 0 {
-		return 0, errors.New("is negative")
+	var number float64
+	if err := json.Unmarshal(raw, &number); err != nil || number < 0 {
+		return 0, cmp.Or(err, errors.New("is negative"))
 	}
-	return d, nil
+	if number < 1000 {
+		number *= float64(time.Second)
+	}
+	return time.Duration(min(number, float64(maxLockDelay))), nil
 }
 
 // sessionDestroy is PUT /v1/session/destroy/{session}.

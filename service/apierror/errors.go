@@ -207,11 +207,18 @@ func typedError(err error) *Error {
 	case errors.As(err, &compacted):
 		return compactedError(err, compacted)
 	case errors.As(err, &future):
-		f := BadRequest("%s", err)
-		f.NewestIndex = new(future.Newest)
-		return f
+		return FutureIndex(future.Newest)
 	}
 	return nil
+}
+
+// FutureIndex returns the error for an index above the cluster's newest. Such a number is often a
+// Unix time or a date.
+func FutureIndex(newest uint64) *Error {
+	e := BadRequest("index is newer than the newest: %d; a number is always an index: "+
+		"write a time as 2026-03-01T09:30:00Z, or an age as 10m", newest)
+	e.NewestIndex = &newest
+	return e
 }
 
 // compactedError maps err, which wraps cause. A request with a time gets a text about times.

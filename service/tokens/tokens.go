@@ -135,8 +135,11 @@ func parseLifetime(text string) (time.Duration, error) {
 	if text == "" {
 		return 0, nil
 	}
-	d, err := time.ParseDuration(text)
-	if err != nil || d < command.MinTTL || d > command.MaxTTL {
+	d, err := wire.ParseDuration(text)
+	if err != nil {
+		return 0, apierror.BadRequest("expires_in %v", err)
+	}
+	if d < command.MinTTL || d > command.MaxTTL {
 		return 0, apierror.BadRequest(`expires_in must be a duration from %v to %v, such as "24h"`,
 			command.MinTTL, command.MaxTTL)
 	}

@@ -281,9 +281,9 @@ func TestBadServicesNameTheField(t *testing.T) {
 	s, _ := apitest.StartLocal(t)
 	for field, says := range map[string]string{
 		`"ttl":30`: `malformed JSON: "ttl": ` +
-			`must be a duration such as "30s", and not negative`,
+			`must be a duration with a unit, in quotes, such as "30s"`,
 		`"ttl":"-1s"`: `malformed JSON: "ttl": ` +
-			`must be a duration such as "30s", and not negative`,
+			`must be a duration such as 30s, and must not be negative`,
 		`"port":"80"`: `malformed JSON: "port" has the wrong type: ` +
 			`it must be a whole number`,
 		`"port":-1`:          "port must be a whole number from 0 to 65535",
@@ -303,7 +303,7 @@ func TestBadServicesNameTheField(t *testing.T) {
 		`"checks":[{"tcp":""}]`: `checks[0].ttl, http, tcp, grpc or passive: ` +
 			`set exactly one of them, to a value that is not empty`,
 		`"checks":[{"tcp":"h:1","interval":10}]`: `malformed JSON: "checks.0.interval": ` +
-			`must be a duration such as "30s", and not negative`,
+			`must be a duration with a unit, in quotes, such as "30s"`,
 	} {
 		body := `{"address":"h",` + field + `,"port":1}`
 		if strings.HasPrefix(field, `"port"`) {

@@ -1,7 +1,10 @@
 package api_test
 
 import (
+	"cmp"
+	"context"
 	"fmt"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -10,6 +13,7 @@ import (
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/service"
 )
 
@@ -95,6 +99,97 @@ func TestEveryReadTakesATime(t *testing.T) {
 	require.Equal(t, index, s.Post("/batch/get?at="+at, `{"keys":["k"]}`).Want(200).Uint("index"))
 	require.Equal(t, index, s.Get("/kv/k?at=2100-03-01T10:01:30+01:00").Want(200).Index())
 	require.Equal(t, "new", s.Get("/kv/k?at=9999-01-01T00:00:00Z").Want(200).String("value"))
+}
+
+func TestThePlusOfAZoneMayBeUnescaped(t *testing.T) {
+	t.Parallel()
+	s, l := apitest.StartLocal(t)
+	setClock(l, 1)
+	index := s.Put("/kv/k", "old").Want(200).Index()
+	setClock(l, 2)
+	s.Put("/kv/k", "new").Want(200)
+	for _, at := range []string{"2100-03-01%2010:01:30%20+0100", "Mon+Mar+1+10:01:30+2100++0100"} {
+		require.Equal(t, index, s.Get("/kv/k?at="+at).Want(200).Index(), at)
+	}
+	refusal := s.Get("/kv/k?at=Mon+Mar+1+10:01:30+2100").Want(400, "bad_request")
+	require.Contains(t, refusal.String("error"), "and a zone", "the year is no offset")
+}
+
+func TestAUnixTimeIsRefusedAsEveryPoint(t *testing.T) {
+	t.Parallel()
+	s, _ := apitest.StartLocal(t)
+	newest := s.Put("/kv/k", "v").Want(200).Index()
+	const unix = "1800000000"
+	check := func(target string, a *apitest.Response) {
+		require.Equal(t, newest, a.Want(400, "bad_request").Uint("newest_index"), target)
+		require.Contains(t, a.String("error"), "a number is always an index", target)
+	}
+	for _, target := range []string{
+		"/changes?since=", "/changes?consistency=stale&since=", "/changes?at=1&since=", "/changes?at=",
+		"/diff?from=", "/diff?from=1&to=", "/kv/k?at=", "/kv?at=", "/export?at=", "/services?at=", "/watch?key=k&from=",
+	} {
+		check(target, s.Get(target+unix))
+	}
+	for target, body := range map[string]string{
+		"/rollback?prefix=k&to=": "", "/rollback?prefix=k&to=1&from=": "", "/apply?prefix=k/&from=": `{"items":{}}`,
+	} {
+		check(target, s.Post(target+unix, body))
+	}
+	s.Get(fmt.Sprint("/changes?since=", newest)).Want(200)
+	s.Get(fmt.Sprint("/changes?at=1&since=", newest)).Want(200)
+	s.Get(fmt.Sprint("/changes?since=", newest+1)).Want(400, "bad_request")
+}
+
+// laggingNode has applied only its first index until a linearizable read makes it catch up.
+type laggingNode struct {
+	service.Node
+	caughtUp atomic.Bool
+}
+
+func (n *laggingNode) Published() uint64 {
+	if !n.caughtUp.Load() {
+		return 1
+	}
+	return n.Node.Published()
+}
+
+func (n *laggingNode) View(
+	ctx context.Context, o raftstore.ReadOptions,
+) (service.StateView, raftstore.ReadInfo, error) {
+	if o.Consistency == raftstore.Linearizable {
+		n.caughtUp.Store(true)
+	}
+	o.At = cmp.Or(o.At, n.Published())
+	return n.Node.View(ctx, o)
+}
+
+func TestAStaleLogCatchesUpWithSince(t *testing.T) {
+	t.Parallel()
+	l := apitest.NewLocal(t)
+	follower := &laggingNode{Node: l}
+	s := apitest.Start(t, apitest.Config{}, follower, nil)
+	s.Put("/kv/a", "v").Want(200)
+	since := s.Put("/kv/b", "v").Want(200).Index()
+	s.Put("/kv/c", "v").Want(200)
+	follower.caughtUp.Store(false)
+	require.Contains(t, string(s.Get(fmt.Sprint("/changes?consistency=stale&since=", since)).Want(200).Body), `"c"`)
+}
+
+func TestEveryDurationTakesDays(t *testing.T) {
+	t.Parallel()
+	s, _ := apitest.StartLocal(t)
+	for _, send := range []func(d string) *apitest.Response{
+		func(d string) *apitest.Response { return s.Put("/kv/k?ttl="+d, "v") },
+		func(d string) *apitest.Response { return s.PutJSON("/kv/k", `{"value":"v","ttl":"`+d+`"}`) },
+		func(d string) *apitest.Response {
+			return s.Post("/txn", `{"then":[{"op":"set","key":"k","value":"","ttl":"`+d+`"}]}`)
+		},
+	} {
+		s.Delete("/kv/k")
+		send("1d12h").Want(200)
+		require.Regexp(t, `^(36h0m0s|35h59m)`, s.Get("/kv/k").String("expires_in"))
+		require.Contains(t, send("30").Want(400, "bad_request").String("error"), "with a unit")
+	}
 }
 
 // The example is that of "Times and authors" in docs/reference/http-history.md.

@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"fmt"
 	"io"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -89,7 +88,7 @@ func (b inspection) print(out io.Writer) error {
 		{"index", number(b.Index)},
 		{"kind", kind},
 		{"cluster", b.ClusterID},
-		{"made at", b.CreatedAt.Format(time.RFC3339)},
+		{"made at", b.CreatedAt.Format(backup.TimeLayout)},
 		{"keys", number(b.Keys) + total},
 		{"services", number(b.Services) + total},
 		{"tokens", number(b.Tokens) + changed},

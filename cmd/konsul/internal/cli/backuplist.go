@@ -3,7 +3,6 @@ package cli
 import (
 	"fmt"
 	"io"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -71,8 +70,8 @@ func printBackups(cmd *cobra.Command, list client.BackupList) error {
 			since = number(b.Since)
 		}
 		rows = append(rows, []string{
-			b.CreatedAt.UTC().Format(time.RFC3339), number(b.Index), since, number(b.Keys), fmt.Sprint(b.SizeBytes),
-			readable([]byte(b.Path)),
+			b.CreatedAt.UTC().Format(backup.TimeLayout), number(b.Index), since, number(b.Keys),
+			fmt.Sprint(b.SizeBytes), readable([]byte(b.Path)),
 		})
 	}
 	out := cmd.OutOrStdout()

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/internal/backup"
 	"github.com/neogan74/konsul/internal/logformat"
 	"github.com/neogan74/konsul/internal/snapshot"
 )
@@ -143,7 +144,7 @@ func (p restorePreview) print(out io.Writer, now time.Time) error {
 	return table(out, [][]string{
 		{"", "CLUSTER", "BACKUP"},
 		{"cluster", id, fmt.Sprintf("%s (%s)", readable([]byte(b.ClusterID)), origin)},
-		{"time", "now", fmt.Sprintf("%s (%s)", b.CreatedAt.UTC().Format(time.RFC3339), age)},
+		{"time", "now", fmt.Sprintf("%s (%s)", b.CreatedAt.UTC().Format(backup.TimeLayout), age)},
 		{"keys", keys, number(b.Keys)},
 		{"services", services, number(b.Services)},
 	})

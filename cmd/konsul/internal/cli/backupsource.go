@@ -89,10 +89,10 @@ func (in *restoreInput) plan(cmd *cobra.Command, k *keyFile, onNode bool) (err e
 	}
 	var until time.Time
 	if in.until != "" {
-		p, err := wire.ParsePoint(in.until)
-		if err != nil || !p.IsTime() {
-			return usage(cmd,
-				"--until %q: give a time with its zone, such as 2026-03-01T14:30:00Z, or an age such as 10m", in.until)
+		p, _ := wire.ParsePoint(in.until)
+		if !p.IsTime() {
+			_, err = wire.ParseTime(in.until) // its error does not offer an index
+			return usage(cmd, "--until %q: it %w (or an age such as 10m)", in.until, err)
 		}
 		until = p.TimeAt(time.Now())
 	}

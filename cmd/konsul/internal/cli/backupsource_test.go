@@ -60,6 +60,7 @@ func TestARestoreFindsTheChainInADirectory(t *testing.T) {
 
 	require.Contains(t, restore(2, "--until", "yesterday"), "a time with its zone")
 	require.Contains(t, restore(2, "--until", "20"), "or an age")
+	require.Contains(t, restore(2, "--until", "2026-03-01 15:02 CST"), "can mean several zones")
 	age := time.Since(time.Date(2026, 3, 1, 14, 2, 0, 0, time.UTC))
 	require.Contains(t, restore(0, "--until", age.String()), "found index 20")
 	<-received
