@@ -131,7 +131,8 @@ func TestAUnixTimeIsRefusedAsEveryPoint(t *testing.T) {
 		check(target, s.Get(target+unix))
 	}
 	for target, body := range map[string]string{
-		"/rollback?prefix=k&to=": "", "/rollback?prefix=k&to=1&from=": "", "/apply?prefix=k/&from=": `{"items":{}}`,
+		"/rollback?prefix=k&to=": "", "/rollback?prefix=k&to=1&from=": "",
+		"/apply?prefix=k/&from=": `{"items":{"k/a":"v"}}`,
 	} {
 		check(target, s.Post(target+unix, body))
 	}

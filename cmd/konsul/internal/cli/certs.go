@@ -85,8 +85,8 @@ func tlsCert() *cobra.Command {
 			if forClient && len(names) > 1 {
 				return usage(cmd, "give only one name with --client")
 			}
-			if days < 1 {
-				return usage(cmd, "--days %d: it must be at least 1", days)
+			if days < 1 || days > 100_000 { // more would soon overflow a Duration
+				return usage(cmd, "--days %d: it must be at least 1, and at most 100000", days)
 			}
 			file := strings.Replace(names[0], "*", "_wildcard", 1)
 			cert, key := file+".pem", file+"-key.pem"

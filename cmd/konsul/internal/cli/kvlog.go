@@ -23,6 +23,7 @@ type logFlags struct {
 	options   client.LogOptions
 	read      readFlags
 	all, diff bool
+	upTo      uint64 // the index of --at, which has become a cursor
 }
 
 func kvLog(kv *kvFlags) *cobra.Command {
@@ -83,7 +84,7 @@ func (f *logFlags) complete(cmd *cobra.Command, args []string) error {
 	o.Condense = !f.all && o.Key == ""
 	if index := f.read.at.Index; index > 0 { // unlike a state, a cursor may be before the history
 		o.After = cmp.Or(o.After, number(index+1))
-		f.read.at = client.Point{}
+		f.read.at, f.upTo = client.Point{}, index
 	}
 	return notEmpty(cmd, "key", "author", "after")
 }
@@ -120,6 +121,9 @@ func (f *logFlags) firstPage(ctx context.Context, c *client.Client) (client.Log,
 
 func (f *logFlags) printLog(cmd *cobra.Command, c *client.Client) error {
 	log, err := f.firstPage(cmd.Context(), c)
+	if err == nil && f.upTo > f.read.meta.Index { // the node accepts such a cursor, but not such a point
+		log, err = c.Changes().Log(cmd.Context(), f.options, client.AsOf(client.Point{Index: f.upTo}))
+	}
 	f.read.report(cmd)
 	if err != nil {
 		return err
