@@ -107,7 +107,7 @@ linters:
           deny:
             - {pkg: net/http, desc: operations do not depend on a protocol}
         client:
-          files: ["${base-path}/client/**", "**/internal/bounded/*.go", "**/internal/textfile/*.go", "**/internal/clock/sleep/*.go", "**/internal/postmethod/*.go", "**/internal/security/pemfile/*.go", "!$test"]
+          files: ["${base-path}/client/**", "**/internal/bounded/*.go", "**/internal/textfile/*.go", "**/internal/clock/sleep/*.go", "**/internal/postmethod/*.go", "**/internal/setting/*.go", "**/internal/security/pemfile/*.go", "!$test"]
           list-mode: strict
           allow:
             - $gostd
@@ -121,6 +121,7 @@ linters:
             - github.com/neogan74/konsul/internal/textfile
             - github.com/neogan74/konsul/internal/clock/sleep
             - github.com/neogan74/konsul/internal/postmethod
+            - github.com/neogan74/konsul/internal/setting
             - github.com/neogan74/konsul/internal/security/pemfile
         logging:
           files: ["$all"]

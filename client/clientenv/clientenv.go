@@ -19,6 +19,7 @@ import (
 	"github.com/neogan74/konsul/client/apicall"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/security/pemfile"
+	"github.com/neogan74/konsul/internal/setting"
 	"github.com/neogan74/konsul/internal/textfile"
 )
 
@@ -36,17 +37,27 @@ const (
 	ServerNameVar = "KONSUL_TLS_SERVER_NAME"
 )
 
-// Setting is the value of a flag or a variable, with its name for errors.
+// Setting is the path in a flag or a variable, with its name for errors.
 type Setting struct {
 	name, value string
 	isFlag      bool
+	err         error // about stray characters
 }
 
-// Flag returns the setting of a flag. The name includes the dashes.
+// Flag returns the setting of a flag. The name includes the dashes, and the value is clean.
 func Flag(name, value string) Setting { return Setting{name: name, value: value, isFlag: true} }
 
 // Var returns the setting of an environment variable.
-func Var(name string) Setting { return Setting{name: name, value: os.Getenv(name)} }
+func Var(name string) Setting {
+	path, err := setting.Path.Clean(os.Getenv(name))
+	if err != nil {
+		return Setting{name: name, value: os.Getenv(name), err: fmt.Errorf("%s %w", name, err)}
+	}
+	return Setting{name: name, value: path}
+}
+
+// Text returns a variable that is not a path, without stray characters.
+func Text(name string) string { return setting.Trim(os.Getenv(name)) }
 
 // or returns s if it has a value, and otherwise the variable.
 func (s Setting) or(variable string) Setting {
@@ -59,6 +70,9 @@ func (s Setting) or(variable string) Setting {
 // readFile returns the content of the file that s names. The error omits the value of a variable,
 // because a common mistake is to set it to a secret instead of the path of its file.
 func (s Setting) readFile(limit int64) ([]byte, error) {
+	if s.err != nil {
+		return nil, s.err
+	}
 	content, err := textfile.Read(s.value, limit)
 	if failed, ok := errors.AsType[*fs.PathError](err); ok && !s.isFlag {
 		return nil, fmt.Errorf("%s: %s: %w; set it to the path of a readable file", s.name, failed.Op, failed.Err)
@@ -72,17 +86,16 @@ func (s Setting) readFile(limit int64) ([]byte, error) {
 // Addresses returns the addresses in the value of --http-addr or in its variable, which commas
 // separate; nil if there are none.
 func Addresses(flag string) ([]string, error) {
-	list := Flag("--http-addr", flag).or(AddrVar)
-	var addresses []string
-	for address := range strings.SplitSeq(list.value, ",") {
-		address = strings.TrimSpace(address)
-		if address == "" {
-			continue
-		}
-		if err := apicall.CheckAddress(address); err != nil {
-			return nil, fmt.Errorf("%s: %w", list.name, err)
-		}
-		addresses = append(addresses, address)
+	name := AddrVar
+	if flag != "" {
+		name = "--http-addr"
+	}
+	addresses, err := setting.List(cmp.Or(flag, os.Getenv(AddrVar)))
+	for _, address := range addresses {
+		err = cmp.Or(err, apicall.CheckAddress(address))
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", name, err)
 	}
 	return addresses, nil
 }
@@ -98,7 +111,7 @@ type Credentials struct{ Token, TokenFile, LoginRule, JWTFile string }
 // TokenVar, and the variables of a login.
 func Token(flags TokenFlags) (Credentials, error) {
 	file := Flag("--token-file", flags.TokenFile).or(TokenFileVar)
-	secret := os.Getenv(TokenVar)
+	secret := Text(TokenVar)
 	loginFlags := flags.LoginRule != "" || flags.JWTFile != ""
 	switch {
 	case loginFlags && file.isFlag:
@@ -120,12 +133,12 @@ func Token(flags TokenFlags) (Credentials, error) {
 
 // Login returns the login rule and the JWT file from the flags and their variables, if any.
 func Login(flags TokenFlags) (rule string, jwt Setting, err error) {
-	rule = cmp.Or(flags.LoginRule, os.Getenv(LoginRuleVar))
+	rule = cmp.Or(flags.LoginRule, Text(LoginRuleVar))
 	jwt = Flag("--jwt-file", flags.JWTFile).or(JWTFileVar)
 	if (rule == "") != (jwt.value == "") {
 		err = fmt.Errorf("a login needs both %s (--login-rule) and %s (--jwt-file)", LoginRuleVar, JWTFileVar)
 	}
-	return rule, jwt, err
+	return rule, jwt, cmp.Or(jwt.err, err)
 }
 
 // ReadSecret reads the secret of a token from a file with one line.
@@ -146,7 +159,7 @@ func ReadSecret(file Setting) (string, error) {
 
 // Author returns the name in AuthorVar; "" if there is none.
 func Author() (string, error) {
-	name := strings.TrimSpace(os.Getenv(AuthorVar))
+	name := Text(AuthorVar)
 	if err := wire.CheckAuthor(name); err != nil {
 		return "", fmt.Errorf("%s %w", AuthorVar, err)
 	}
@@ -162,7 +175,7 @@ func TLS(flags TLSFlags) (*tls.Config, error) {
 		Flag("--cacert", flags.CACert).or(CACertVar),
 		Flag("--client-cert", flags.ClientCert).or(ClientCertVar),
 		Flag("--client-key", flags.ClientKey).or(ClientKeyVar),
-		Flag("--tls-server-name", flags.ServerName).or(ServerNameVar),
+		cmp.Or(flags.ServerName, Text(ServerNameVar)),
 	)
 }
 
@@ -174,7 +187,7 @@ func CAFile(flag string) string { return regularFile(flag, CACertVar) }
 func ClientCertFile(flag string) string { return regularFile(flag, ClientCertVar) }
 
 func regularFile(flag, variable string) string {
-	path := cmp.Or(flag, os.Getenv(variable))
+	path := cmp.Or(flag, Var(variable).value)
 	if !apicall.IsRegularFile(path) {
 		return ""
 	}
@@ -182,11 +195,11 @@ func regularFile(flag, variable string) string {
 }
 
 // LoadTLS returns the TLS settings for three PEM files and a server name; nil if all are empty.
-func LoadTLS(authority, cert, key, serverName Setting) (*tls.Config, error) {
-	if cmp.Or(authority.value, cert.value, key.value, serverName.value) == "" {
+func LoadTLS(authority, cert, key Setting, serverName string) (*tls.Config, error) {
+	if cmp.Or(authority.value, cert.value, key.value, serverName) == "" {
 		return nil, nil
 	}
-	cfg := &tls.Config{MinVersion: tls.VersionTLS12, ServerName: serverName.value}
+	cfg := &tls.Config{MinVersion: tls.VersionTLS12, ServerName: serverName}
 	if authority.value != "" {
 		text, err := authority.readFile(textfile.PEM)
 		if err != nil {

@@ -76,7 +76,7 @@ func TestProgramsAndCommandsReadTheSameEnvironment(t *testing.T) {
 		"an empty token file":         {env{"TOKEN_FILE": tempFile(t, ""), "TOKEN": secret}, "KONSUL_TOKEN_FILE: "},
 		"a secret instead of a path":  {env{"TOKEN_FILE": secret}, "KONSUL_TOKEN_FILE: "},
 		"a key instead of a path":     {env{"CLIENT_KEY": secret}, "KONSUL_CLIENT_KEY: "},
-		"a secret with a line break":  {env{"TOKEN_FILE": "", "TOKEN": secret + "\n"}, "KONSUL_TOKEN: "},
+		"a secret with a line break":  {env{"TOKEN_FILE": "", "TOKEN": secret + "\na"}, "KONSUL_TOKEN: "},
 		"a secret in the address":     {env{"HTTP_ADDR": "me:" + secret + "@" + address}, "KONSUL_HTTP_ADDR: "},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -31,6 +31,7 @@ import (
 	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/security/certs"
 	"github.com/neogan74/konsul/internal/security/secretfile"
+	"github.com/neogan74/konsul/internal/setting"
 	"github.com/neogan74/konsul/server/config"
 )
 
@@ -214,6 +215,11 @@ func (f *hostFlags) complete() (err error) {
 		return errors.New("--advertise-addr must be an IP address or a name that other hosts can reach, without a port")
 	case strings.ContainsAny(f.Name, "/ "):
 		return errors.New("--node-name has a slash or a space")
+	}
+	for key, value := range f.Meta {
+		if _, err := setting.Name.Clean(key + "=" + value); err != nil {
+			return fmt.Errorf("--node-meta: %q has a space, a quote or a line break at one end: remove it", key)
+		}
 	}
 	f.Servers.TLS, err = f.secure.Config()
 	if err != nil {

@@ -122,14 +122,11 @@ type healthTarget struct {
 
 // find returns the node's endpoint. It has a certificate only for a node on this machine.
 func (h healthTarget) find() (localapi.Endpoint, error) {
-	if h.addr != "" {
-		return localapi.Endpoint{Addr: h.addr}, nil
-	}
-	if h.configFile != "" {
+	if h.addr == "" && h.configFile != "" {
 		return configuredEndpoint(h.configFile)
 	}
-	if addr := os.Getenv(clientenv.AddrVar); addr != "" {
-		return localapi.Endpoint{Addr: addr}, nil
+	if addresses, err := clientenv.Addresses(h.addr); err != nil || addresses != nil {
+		return localapi.Endpoint{Addr: strings.Join(addresses, ",")}, err
 	}
 	// The data directory comes first, so that a mistake in an edited configuration file does not
 	// fail the health check of a running container.
@@ -138,12 +135,12 @@ func (h healthTarget) find() (localapi.Endpoint, error) {
 			return node, nil
 		}
 	}
-	file := os.Getenv("KONSUL_CONFIG")
 	// The user has not named the default file, so it is no error if only root can read it.
-	if _, err := bounded.ReadFile(h.defaultFile, textfile.Document); err == nil {
-		file = cmp.Or(file, h.defaultFile)
+	_, err := bounded.ReadFile(h.defaultFile, textfile.Document)
+	if err == nil && os.Getenv("KONSUL_CONFIG") == "" {
+		return configuredEndpoint(h.defaultFile)
 	}
-	return configuredEndpoint(file)
+	return configuredEndpoint("")
 }
 
 // ownTLS returns the TLS settings for the node on this machine. They do not verify the node's

@@ -20,7 +20,9 @@ func TestWhatIsRefused(t *testing.T) {
 	}{
 		{"unknown section", "htp: {port: 1}", nil, []string{"htp (file", "did you mean http?"}},
 		{"key outside its section", "bind_addr: 'x:1'", nil, []string{"bind_addr", "did you mean raft.bind_addr?"}},
-		{"dotted key", "http.port: 1", nil, []string{"http.port", "unknown key"}},
+		{"a key in both forms", "http.port: 1\nhttp: {port: 1}", nil, []string{"http.port", "given twice"}},
+		{"a star without quotes", "http.allowed_hosts: *", nil, []string{"put quotes around"}},
+		{"a dash without quotes", "audit.file: -", nil, []string{"put quotes around"}},
 		{"section as a value", "http: 8500", nil, []string{"http (file", "is a section"}},
 		{"value as a section", "http: {port: {a: 1}}", nil, []string{"http.port (file", "is a value"}},
 		{"not YAML", "http: [", nil, []string{"--config", "not valid YAML"}},

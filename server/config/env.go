@@ -51,8 +51,9 @@ func envLayer(environ []string, problems *problems) layer {
 		name, value, _ := strings.Cut(pair, "=")
 		source := "environment " + name
 		o, isOption := known[name]
+		cleaned, err := o.strays().Clean(value)
 		switch {
-		case isOption && value == "", injected(name, value):
+		case isOption && cleaned == "" && err == nil, injected(name, value):
 		case isOption:
 			l.values[o.Key] = value
 			l.names[o.Key] = source

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -26,7 +27,8 @@ func fileLayer(path string, problems *problems) layer {
 	}
 	tree, err := yamldoc.ParseMap(text)
 	if err != nil {
-		problems.add(source, "--config", "not valid YAML: %v", err)
+		problems.add(source, "--config", "not valid YAML: %v; "+
+			"put quotes around a value that begins with a sign such as * - [ or ends with a colon", err)
 		return l
 	}
 	l.flatten(tree, "", source, problems)
@@ -44,22 +46,23 @@ func (l layer) flatten(tree map[string]any, prefix, source string, problems *pro
 		v := tree[name]
 		isOption := slices.Contains(options, key)
 		isSection := slices.Contains(sections, key)
-		// "http.port: 1" next to "http: {port: 2}" would be ambiguous.
-		if strings.Contains(name, ".") || (!isOption && !isSection) {
+		if !isOption && !isSection {
 			problems.add(source, key, "unknown key%s", didYouMean(key, append(options, sections...)))
 			continue
 		}
 		sub, isMap := v.(map[string]any)
 		switch {
-		case v == nil: // "http:" with all its options commented out
+		case isSection && v == nil: // "http:" with all its options commented out
 		case isSection && isMap:
 			l.flatten(sub, key+".", source, problems)
 		case isSection:
 			problems.add(source, key, "is a section, not a value")
 		case isMap:
 			problems.add(source, key, "is a value, not a section")
+		case l.names[key] != "":
+			problems.add(source, key, "given twice, with dots and below its section: remove one")
 		default:
-			l.values[key] = v
+			l.values[key] = cmp.Or[any](v, "")
 			l.names[key] = source
 		}
 	}

@@ -1,13 +1,14 @@
 package config
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"maps"
 	"reflect"
 	"slices"
 	"time"
+
+	"github.com/neogan74/konsul/internal/setting"
 )
 
 // ErrInvalid is wrapped by every error of [Load] and [Config.Check]: the configuration must be
@@ -95,7 +96,14 @@ func LoadPartial(in Input) (*Result, error) {
 }
 
 func (in Input) fileLayer(problems *problems) layer {
-	return fileLayer(cmp.Or(in.File, lookup(in.Env, "KONSUL_CONFIG")), problems)
+	if in.File != "" {
+		return fileLayer(in.File, problems)
+	}
+	path, err := setting.Path.Clean(lookup(in.Env, "KONSUL_CONFIG"))
+	if err != nil {
+		problems.add("environment KONSUL_CONFIG", "--config", "%v", err)
+	}
+	return fileLayer(path, problems)
 }
 
 // merge parses the layers; a later one overrides an earlier one.

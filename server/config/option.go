@@ -4,6 +4,8 @@ import (
 	"reflect"
 	"strings"
 	"time"
+
+	"github.com/neogan74/konsul/internal/setting"
 )
 
 // Option is one setting and its three names.
@@ -88,6 +90,17 @@ func kindOf(t reflect.Type) Kind {
 	default:
 		panic("config: unsupported field type " + t.String())
 	}
+}
+
+// strays returns how the option treats stray characters.
+func (o Option) strays() setting.Kind {
+	switch {
+	case strings.HasSuffix(o.Key, "file"), strings.HasSuffix(o.Key, "_dir"), o.Key == "backup.destination":
+		return setting.Path
+	case o.Key == "node.name":
+		return setting.Name
+	}
+	return setting.Plain
 }
 
 // value returns the option's field in c, settable.

@@ -1,23 +1,33 @@
 package config
 
 import (
+	"errors"
 	"fmt"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/neogan74/konsul/internal/setting"
 )
 
 // parse converts a raw value of a layer (text from flags and the environment, a scalar or list
 // from YAML) to the type of the option's field. The error describes the value; the caller adds
 // the option and the layer.
 func (o Option) parse(raw any) (any, error) {
-	switch o.Kind {
-	case KindString:
-		return parseString(raw)
-	case KindList:
+	if o.Kind == KindList {
 		return parseList(raw)
 	}
-	s := strings.TrimSpace(fmt.Sprint(raw))
+	if _, err := parseString(raw); err != nil && o.Kind == KindString {
+		return nil, err
+	}
+	s, err := o.strays().Clean(fmt.Sprint(raw))
+	if err != nil || o.Kind == KindString {
+		return s, err
+	}
+	if s == "" {
+		return nil, errors.New("has no value: write one, or leave the option out to get its default")
+	}
 	switch o.Kind {
 	case KindBool:
 		return parseBool(s)
@@ -56,32 +66,29 @@ func parseBool(s string) (bool, error) {
 	return false, fmt.Errorf("%q is not true or false", s)
 }
 
-// parseList accepts a YAML list or text separated by commas. It drops empty parts, because
-// templates can leave a trailing comma.
-func parseList(raw any) ([]string, error) {
-	var parts []string
+// otherList matches lists such as "[a/, b/]" and "a/ b/". As prefixes, they would match no key.
+var otherList = regexp.MustCompile(`^\[.*\]$|\S/(;|\s+[^\s,])`)
+
+// parseList accepts a YAML list or text separated by commas.
+func parseList(raw any) (list []string, err error) {
 	switch v := raw.(type) {
 	case string:
-		parts = strings.Split(v, ",")
+		list, err = setting.List(v)
+		if otherList.MatchString(strings.Join(list, ",")) {
+			err = fmt.Errorf("%q is not a list like a,b: use only commas, or write a YAML list in the file", v)
+		}
+		return list, err
 	case []any:
 		for _, item := range v {
 			s, err := parseString(item)
 			if err != nil {
 				return nil, err
 			}
-			parts = append(parts, s)
+			list = append(list, s)
 		}
-	default:
-		return nil, fmt.Errorf("%v is not a list", raw)
+		return setting.Items(list)
 	}
-	var list []string
-	for _, p := range parts {
-		p = strings.TrimSpace(p)
-		if p != "" {
-			list = append(list, p)
-		}
-	}
-	return list, nil
+	return nil, fmt.Errorf("%v is not a list", raw)
 }
 
 // replaceError replaces a parser's error by a readable one.

@@ -26,7 +26,7 @@ func (r *Result) Print(w io.Writer) error {
 		if o.Key == "acl.enabled" && r.TokensUndecided() { // read back, false would be a choice
 			name = "# " + name
 		}
-		line := fmt.Sprintf("%s%s: %s", indent(len(sections)), name, yamlValue(o.Get(&r.Config)))
+		line := fmt.Sprintf("%s%s: %s", indent(len(sections)), name, o.yamlValue(&r.Config))
 		fmt.Fprintf(&b, "%-44s # %s\n", line, r.sources[o.Key])
 	}
 	_, err := io.WriteString(w, b.String())
@@ -37,16 +37,16 @@ func indent(depth int) string { return strings.Repeat("  ", depth) }
 
 // yamlValue quotes text that YAML could read as another type. For these values Go's quoting is
 // valid YAML.
-func yamlValue(v any) string {
-	switch v := v.(type) {
+func (o Option) yamlValue(c *Config) string {
+	switch v := o.Get(c).(type) {
 	case []string:
 		quoted := make([]string, len(v))
 		for i, s := range v {
-			quoted[i] = strconv.Quote(s)
+			quoted[i] = strconv.Quote(o.strays().Format(s))
 		}
 		return "[" + strings.Join(quoted, ", ") + "]"
 	case string:
-		return strconv.Quote(v)
+		return strconv.Quote(o.strays().Format(v))
 	default:
 		return format(v)
 	}

@@ -19,7 +19,7 @@ var units = []struct {
 
 // ParseSize parses a size. It does not accept fractions.
 func ParseSize(s string) (Size, error) {
-	digits := strings.TrimSpace(strings.ToUpper(s))
+	digits := strings.ToUpper(s)
 	factor := int64(1)
 	unit := strings.TrimLeft(digits, "0123456789")
 	digits = strings.TrimSuffix(digits, unit)

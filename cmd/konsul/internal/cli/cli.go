@@ -45,10 +45,11 @@ func Commands(version string, node LocalNode) []*cobra.Command {
 }
 
 // Prepare makes a root command return usage errors like this package: Execute returns them without
-// printing, and each error points to the command's help.
+// printing, and each error points to the command's help. It also cleans the flags of all commands.
 func Prepare(root *cobra.Command) {
 	root.SilenceErrors, root.SilenceUsage = true, true
 	root.SetFlagErrorFunc(flagError)
+	root.PersistentPreRunE = cleanFlags
 }
 
 // connection has the flags for the address, the token and the timeout.

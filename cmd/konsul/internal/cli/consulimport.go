@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -113,17 +114,20 @@ func (i *consulImport) args(cmd *cobra.Command, given []string) error {
 func (i *consulImport) source(cmd *cobra.Command) (*migrate.Source, error) {
 	settings, err := clientenv.LoadTLS(
 		clientenv.Var("CONSUL_CACERT"), clientenv.Var("CONSUL_CLIENT_CERT"), clientenv.Var("CONSUL_CLIENT_KEY"),
-		clientenv.Var("CONSUL_TLS_SERVER_NAME"),
+		clientenv.Text("CONSUL_TLS_SERVER_NAME"),
 	)
 	if err != nil {
 		return nil, usage(cmd, "certificates of Consul: %w", err)
 	}
-	wantsHTTPS, _ := strconv.ParseBool(os.Getenv("CONSUL_HTTP_SSL"))
+	wantsHTTPS, err := strconv.ParseBool(cmp.Or(clientenv.Text("CONSUL_HTTP_SSL"), "false"))
+	if err != nil {
+		return nil, usage(cmd, "CONSUL_HTTP_SSL must be true or false")
+	}
 	address, err := migrate.ParseAddress(i.address, wantsHTTPS || settings != nil)
 	if err != nil {
 		return nil, usage(cmd, "--from-consul: %w", err)
 	}
-	token := os.Getenv(envConsulToken)
+	token := clientenv.Text(envConsulToken)
 	if os.Getenv(envConsulTokenFile) != "" {
 		token, err = clientenv.ReadSecret(clientenv.Var(envConsulTokenFile))
 		if err != nil {

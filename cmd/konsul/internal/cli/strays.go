@@ -1,0 +1,56 @@
+package cli
+
+import (
+	"regexp"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/neogan74/konsul/internal/setting"
+)
+
+// The names of the flags that are settings. Other flags, such as --value, have the user's data.
+var (
+	pathFlag  = regexp.MustCompile(`-(file|dir)$|^(config|cacert|client-cert|client-key|out|state)$`)
+	nameFlag  = regexp.MustCompile(`^(prefix|node-name)$`)
+	plainFlag = regexp.MustCompile(`^(dns|http|https|log|raft|advertise)-|^(servers|node-id|from-consul)$`)
+)
+
+// cleanFlags removes or refuses the stray characters in the settings of a command.
+func cleanFlags(cmd *cobra.Command, _ []string) (failure error) {
+	cmd.Flags().Visit(func(f *pflag.Flag) {
+		if err := cleanFlag(f); err != nil {
+			failure = usage(cmd, "--%s %w", f.Name, err)
+		}
+	})
+	return failure
+}
+
+func cleanFlag(f *pflag.Flag) error {
+	kind := setting.Plain
+	switch {
+	case pathFlag.MatchString(f.Name):
+		kind = setting.Path
+	case nameFlag.MatchString(f.Name):
+		kind = setting.Name
+	case !plainFlag.MatchString(f.Name):
+		return nil
+	}
+	if list, ok := f.Value.(pflag.SliceValue); ok {
+		items, err := setting.List(strings.Join(list.GetSlice(), ","))
+		if err != nil {
+			return err
+		}
+		return list.Replace(items)
+	}
+	if f.Name == "http-addr" { // a list, which clientenv cleans
+		return nil
+	}
+	// The flags of a node show their default here, and package config cleans their values.
+	value, err := kind.Clean(f.Value.String())
+	if err != nil || value == f.Value.String() {
+		return err
+	}
+	return f.Value.Set(value)
+}
