@@ -146,6 +146,9 @@ func isEnvelope(body []byte, unknownFields bool) bool {
 
 // decode reads an envelope. Its fields may repeat the parameters, but not contradict them.
 func (p *put) decode(r *api.Request) (err error) {
+	if err := r.DecodeText(); err != nil {
+		return err
+	}
 	query := *p
 	var value wire.EncodedValue
 	if err := jsonbody.Fields(r.Body, func(f jsonbody.Field) error { return p.decodeField(f, &value) }); err != nil {
