@@ -4,6 +4,7 @@ package growth_test
 
 import (
 	"context"
+	"encoding/base64"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -21,6 +22,7 @@ import (
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/security/login/logintest"
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
 
@@ -172,6 +174,12 @@ func (n *node) writeFiles() {
 		"large.txt":     n.list(many, "line # "+value[:80], "\n"),
 	}
 	n.files["policy.json"] = `{"rules":` + n.files["rules.json"] + `}`
+	n.files["utf16.json"] = testkit.TextForms(n.files["import.json"])["UTF-16LE"]
+	var dump []string
+	for key := range strings.FieldsSeq(n.list(changed, "scratch/#", " ")) {
+		dump = append(dump, `{"key":"`+base64.StdEncoding.EncodeToString([]byte(key))+`","value":"dg=="}`)
+	}
+	n.files["etcd.json"] = `{"kvs":[` + strings.Join(dump, ",") + `]}`
 	n.files["edited.txt"] = strings.ReplaceAll(n.files["large.txt"], "7 a value", "7 an edit")
 	for name, text := range n.files {
 		require.NoError(n.t, os.WriteFile(filepath.Join(n.dir, name), []byte(text), 0o600))

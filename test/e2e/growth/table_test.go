@@ -307,7 +307,7 @@ var table = []operation{
 	op("move a folder", linear, has("{changed}"), cli("kv move scratch/ copied/")).
 		after(web(importScratch, "DELETE /kv?prefix=copied/")),
 	op("import", linear, has("{changed}"),
-		web(importScratch), cli("import import.json"),
+		web(importScratch), cli("import import.json"), cli("import utf16.json"), cli("import etcd.json"),
 		goClient(func(n *node) answer {
 			return of(n.Backups().Import(n.ctx, strings.NewReader(n.files["import.json"]), client.ImportOptions{}))
 		})).after(web(deleteScratch)),
