@@ -34,7 +34,8 @@ func TestANodeLeavesItsProcessUnchanged(t *testing.T) {
 	env := []string{"KONSUL_TEST_HOST=1", "GOMAXPROCS=3", "TMPDIR=" + os.TempDir(), "GOCOVERDIR=" + os.TempDir()}
 	// testkit sets these.
 	env = append(env, "KONSUL_AUTHOR=", "KONSUL_HTTP_ADDR=127.0.0.1:0", "NO_PROXY=*", "no_proxy=*",
-		"AWS_ENDPOINT_URL=http://127.0.0.1:0", "AWS_ACCESS_KEY_ID=none", "AWS_SECRET_ACCESS_KEY=none")
+		"AWS_ENDPOINT_URL=http://127.0.0.1:0", "AWS_ACCESS_KEY_ID=none", "AWS_SECRET_ACCESS_KEY=none",
+		"AWS_CONFIG_FILE="+os.DevNull, "AWS_SHARED_CREDENTIALS_FILE="+os.DevNull, "AWS_EC2_METADATA_DISABLED=true")
 	if os.Getenv("KONSUL_TEST_HOST") == "" {
 		child := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$")
 		child.Env = env

@@ -3,38 +3,55 @@ package backup
 import (
 	"bytes"
 	"context"
+	"errors"
+	"fmt"
 	"io"
 	"math/rand/v2"
 	"net"
 	"net/http"
+	"net/url"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/iotest"
+	"time"
 
+	awss3 "github.com/aws/aws-sdk-go-v2/service/s3"
+	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/internal/backup/s3test"
 	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
 func bucket(t *testing.T) (*s3test.Server, Store) {
 	t.Helper()
 	server := s3test.Start()
-	return server, storeOf(t, server, StoreOptions{}, nil)
+	return server, storeOf(t, server, StoreOptions{})
 }
 
-func storeOf(
-	t *testing.T, server *s3test.Server, o StoreOptions, dial func(context.Context, string, string) (net.Conn, error),
-) Store {
+// storeOf returns a store in the server's bucket. The settings, NAME=value, replace the server's.
+func storeOf(t *testing.T, server *s3test.Server, o StoreOptions, settings ...string) Store {
 	t.Helper()
 	t.Cleanup(server.Close)
-	for _, e := range server.Env() {
-		name, value, _ := strings.Cut(e, "=")
+	for _, setting := range append(server.Settings(), settings...) {
+		name, value, _ := strings.Cut(setting, "=")
 		t.Setenv(name, value)
 	}
-	s, err := newS3("s3://"+s3test.Bucket+"/a/b/", o, dial)
+	s, err := newS3("s3://"+s3test.Bucket+"/a/b/", o, dialLoopback)
 	require.NoError(t, err)
 	return s
+}
+
+var errNotLoopback = errors.New("the test has no server at")
+
+// dialLoopback refuses all addresses but that of the stand-ins, and names them in its error.
+func dialLoopback(ctx context.Context, network, addr string) (net.Conn, error) {
+	if !strings.HasPrefix(addr, "127.0.0.1:") {
+		return nil, fmt.Errorf("%w %s", errNotLoopback, addr)
+	}
+	return bubble.Network{}.DialContext(ctx, network, addr)
 }
 
 func TestStores(t *testing.T) {
@@ -72,7 +89,8 @@ func TestStores(t *testing.T) {
 		_, err := s.List(ended, "")
 		require.ErrorIs(t, err, context.Canceled, "an incomplete listing")
 	}
-	left, err := s3.(*s3Store).core.ListMultipartUploads(ctx, s3test.Bucket, "", "", "", "", 10)
+	request := &awss3.ListMultipartUploadsInput{Bucket: new(s3test.Bucket)}
+	left, err := s3.(*s3Store).client.ListMultipartUploads(ctx, request)
 	require.NoError(t, err)
 	require.Empty(t, left.Uploads)
 }
@@ -96,7 +114,7 @@ func TestServerSideEncryption(t *testing.T) {
 			}
 			next.ServeHTTP(w, r)
 		})
-		require.NoError(t, storeOf(t, server, o, nil).Put(t.Context(), "a.snap", bytes.NewReader(make([]byte, size))))
+		require.NoError(t, storeOf(t, server, o).Put(t.Context(), "a.snap", bytes.NewReader(make([]byte, size))))
 	}
 }
 
@@ -117,6 +135,97 @@ func TestAWrongListingIsAnError(t *testing.T) {
 	})
 	_, err = s.List(testkit.Context(t), "")
 	require.ErrorContains(t, err, "not a listing")
+
+	server.Inject(respond(http.StatusOK, "<ListBucketResult><IsTruncated>true</IsTruncated></ListBucketResult>"))
+	_, err = s.List(testkit.Context(t), "")
+	require.ErrorIs(t, err, errRepeatedPage, "a further page without a token")
+}
+
+// respond is a fault with a fixed response.
+func respond(status int, body string) s3test.Fault {
+	return func(w http.ResponseWriter, _ *http.Request, _ http.Handler) {
+		w.WriteHeader(status)
+		_, _ = io.WriteString(w, body)
+	}
+}
+
+func TestAListingDecodesItsKeys(t *testing.T) {
+	server, s := bucket(t)
+	for encoding, want := range map[string]string{"<EncodingType>url</EncodingType>": "c d+.snap", "": "c+d%2B.snap"} {
+		server.Inject(respond(http.StatusOK,
+			"<ListBucketResult>"+encoding+"<Contents><Key>a/b/c+d%2B.snap</Key></Contents></ListBucketResult>"))
+		list, err := s.List(t.Context(), "")
+		require.NoError(t, err)
+		require.Equal(t, []Info{{Name: want}}, list)
+	}
+}
+
+func TestPartsHaveEqualSize(t *testing.T) {
+	testkit.Long(t)
+	server, s := bucket(t)
+	s.(*s3Store).partSize = 2
+	var parts atomic.Int64
+	server.Inject(func(w http.ResponseWriter, r *http.Request, next http.Handler) {
+		if !r.URL.Query().Has("partNumber") {
+			next.ServeHTTP(w, r)
+		} else if r.ContentLength == 2 {
+			parts.Add(1)
+		}
+	})
+	err := s.Put(t.Context(), "a.snap", bytes.NewReader(make([]byte, 2*maxParts+1)))
+	require.ErrorContains(t, err, "at most 156 GiB")
+	require.EqualValues(t, maxParts, parts.Load())
+}
+
+func TestAnUploadNeedsItsConfirmation(t *testing.T) {
+	server, s := bucket(t)
+	s.(*s3Store).partSize = 2
+	for _, body := range []string{" ", "<html>Sorry</html>", "<Error><Code>InternalError</Code></Error>"} {
+		server.Inject(func(w http.ResponseWriter, r *http.Request, next http.Handler) {
+			if r.Method == http.MethodPost && r.URL.Query().Has("uploadId") {
+				respond(http.StatusOK, body)(w, r, next)
+				return
+			}
+			next.ServeHTTP(w, r)
+		})
+		require.Error(t, s.Put(t.Context(), "a.snap", strings.NewReader("abc")), body)
+	}
+}
+
+func TestSweepAbortsOnlyOldUploads(t *testing.T) {
+	inBubble(t, func(t *testing.T, _ *s3test.Server, s Store) {
+		client, bucket := s.(*s3Store).client, new(s3test.Bucket)
+		begin := func(name string) {
+			request := &awss3.CreateMultipartUploadInput{Bucket: bucket, Key: new("a/b/" + scheduledPrefix + name)}
+			_, err := client.CreateMultipartUpload(t.Context(), request)
+			require.NoError(t, err)
+		}
+		begin("old")
+		time.Sleep(abandonedAfter + time.Minute)
+		begin("new")
+		s.Sweep(t.Context(), hclog.NewNullLogger())
+		left, err := client.ListMultipartUploads(t.Context(), &awss3.ListMultipartUploadsInput{Bucket: bucket})
+		require.NoError(t, err)
+		require.Len(t, left.Uploads, 1)
+		require.Equal(t, "a/b/"+scheduledPrefix+"new", *left.Uploads[0].Key)
+	})
+}
+
+func FuzzParseS3(f *testing.F) {
+	for _, seed := range []string{"s3://backups", "s3://my.Old_bucket//a/b/", "s3://id:key@backups", "s3:///a"} {
+		f.Add(seed)
+	}
+	f.Fuzz(func(t *testing.T, location string) {
+		bucket, prefix, err := ParseS3(location)
+		if err != nil {
+			return
+		}
+		require.Equal(t, url.PathEscape(bucket), bucket)
+		require.True(t, prefix == "" || (prefix[0] != '/' && strings.HasSuffix(prefix, "/")))
+		sameBucket, samePrefix, err := ParseS3((&s3Store{bucket: bucket, prefix: prefix}).String())
+		require.NoError(t, err)
+		require.Equal(t, []string{bucket, prefix}, []string{sameBucket, samePrefix})
+	})
 }
 
 func TestErrorsOfLocationsHaveNoSecret(t *testing.T) {

@@ -34,8 +34,8 @@ var errLongListing = fmt.Errorf("%w: the listing has more than %d files: "+
 // downloadKey marks the context of a download. Its value is the key of the object.
 type downloadKey struct{}
 
-// isDownload tells the request for an object from those for the region and for credentials, which
-// have the same context.
+// isDownload tells the request for an object from those for credentials, which have the same
+// context.
 func isDownload(req *http.Request) bool {
 	key, ok := req.Context().Value(downloadKey{}).(string)
 	return ok && strings.HasSuffix(req.URL.Path, key)

@@ -21,21 +21,16 @@ import (
 func TestTheResponsesOfABucketAreBounded(t *testing.T) {
 	testkit.Long(t)
 	server, s := bucket(t)
-	respond := func(status int, body string) {
-		server.Inject(func(w http.ResponseWriter, _ *http.Request, _ http.Handler) {
-			w.WriteHeader(status)
-			_, _ = io.WriteString(w, body)
-		})
-	}
 	long := strings.Repeat(" ", maxDocument+1)
-	respond(http.StatusOK, long)
+	server.Inject(respond(http.StatusOK, long))
 	require.ErrorIs(t, s.Put(t.Context(), "a.snap", strings.NewReader("x")), outbound.ErrTooMuch)
 
-	respond(http.StatusForbidden, long)
+	server.Inject(respond(http.StatusForbidden, long))
 	_, err := s.Open(t.Context(), "a.snap")
 	require.ErrorContains(t, err, outbound.ErrTooMuch.Error())
 
-	respond(http.StatusOK, "<ListBucketResult>"+strings.Repeat("<Contents/>", maxTags)+"</ListBucketResult>")
+	tags := strings.Repeat("<Contents/>", maxTags)
+	server.Inject(respond(http.StatusOK, "<ListBucketResult>"+tags+"</ListBucketResult>"))
 	_, err = s.List(t.Context(), "")
 	require.ErrorIs(t, err, outbound.ErrTooMuch)
 

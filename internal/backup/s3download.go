@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/minio/minio-go/v7"
+	"github.com/aws/aws-sdk-go-v2/service/s3"
 )
 
 func (s *s3Store) Open(ctx context.Context, name string) (io.ReadCloser, error) {
@@ -31,20 +31,24 @@ type download struct {
 
 // request asks for the bytes from offset on.
 func (d *download) request() error {
-	var opts minio.GetObjectOptions
+	request := &s3.GetObjectInput{Bucket: &d.store.bucket, Key: &d.key}
 	if d.offset > 0 {
-		opts.Set("Range", fmt.Sprintf("bytes=%d-", d.offset))
+		request.Range = new(fmt.Sprintf("bytes=%d-", d.offset))
 	}
 	ctx := context.WithValue(d.ctx, downloadKey{}, d.key)
-	body, info, header, err := d.store.core.GetObject(ctx, d.store.bucket, d.key, opts)
+	object, err := d.store.client.GetObject(ctx, request, d.store.client.inRegion)
 	if err != nil {
 		return err
 	}
+	body, size := object.Body, int64(-1)
+	if object.ContentLength != nil {
+		size = *object.ContentLength
+	}
 	if d.offset == 0 {
-		d.size = info.Size
+		d.size = size
 	}
 	// A proxy may ignore the range, and send the whole object.
-	isRest := header.Get("Content-Range") != "" || info.Size == d.size-d.offset
+	isRest := object.ContentRange != nil || size == d.size-d.offset
 	if !isRest {
 		if _, err := io.CopyN(io.Discard, body, d.offset); err != nil {
 			_ = body.Close() // it was only read
@@ -97,8 +101,8 @@ func (d *download) explain(err error) error {
 	switch {
 	case d.ctx.Err() != nil:
 		return d.ctx.Err()
-	case minio.ToErrorResponse(err).Code == minio.NoSuchKey:
-		return ErrNotFound
+	case hasCode(err, "NoSuchKey", "NotFound") && !errors.Is(err, errCredentials):
+		return ErrNotFound // NotFound is the SDK's code for a 404 without a document
 	}
 	return fmt.Errorf("downloading from %s failed after %d bytes: %s", d.store, d.offset, err.Error())
 }

@@ -10,8 +10,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/aws/aws-sdk-go-v2/aws/retry"
 	"github.com/cenkalti/backoff/v5"
-	"github.com/minio/minio-go/v7"
 
 	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/internal/outbound"
@@ -26,6 +26,9 @@ const (
 	// completionTimeout replaces it while the server joins the parts of an upload. Some servers
 	// send nothing until they have copied the whole file.
 	completionTimeout = 30 * time.Minute
+	// tokenTimeout replaces it for the token of an instance's metadata service. By default that
+	// response does not reach a container, and the SDK needs the time to ask without a token.
+	tokenTimeout = time.Second
 
 	// Each pause varies by a third, so that concurrent downloads do not retry at the same moment.
 	firstRetryPause = 75 * time.Millisecond
@@ -33,9 +36,10 @@ const (
 )
 
 // retry repeats a request while it fails temporarily, for retryFor after its first failure. It
-// returns the last error. backoff.Retry would count from the start of a long upload instead.
+// returns the last error. The SDK would count tries, and backoff.Retry would count from the start
+// of a long upload.
 func (s *s3Store) retry(ctx context.Context, request func() error) error {
-	err := request()
+	err := s.client.followRegion(request)
 	giveUp := time.Now().Add(s.retryFor)
 	pauses := backoff.ExponentialBackOff{
 		InitialInterval:     firstRetryPause,
@@ -43,31 +47,32 @@ func (s *s3Store) retry(ctx context.Context, request func() error) error {
 		Multiplier:          2,
 		RandomizationFactor: 1.0 / 3,
 	}
-	for s.isTemporary(err) && time.Now().Before(giveUp) {
+	for s.client.isTemporary(err) && time.Now().Before(giveUp) {
 		if sleep.For(ctx, pauses.NextBackOff()) != nil {
 			break
 		}
-		err = request()
+		err = s.client.followRegion(request)
 	}
 	return err
 }
 
 // isTemporary reports whether the request that returned err may succeed if it is repeated.
-func (s *s3Store) isTemporary(err error) bool {
-	if err == nil || errors.Is(err, errRepeatedPage) || errors.Is(err, outbound.ErrTooMuch) {
+func (c *s3Client) isTemporary(err error) bool {
+	if err == nil || errors.Is(err, outbound.ErrTooMuch) {
 		return false
 	}
-	response := minio.ToErrorResponse(err)
-	switch response.Code {
-	case "":
+	status, ofCredentials := statusOf(err), errors.Is(err, errCredentials)
+	switch {
+	case ofCredentials && c.source.Load() != nil:
+		return true // a refresh has failed, with settings that have worked
+	case status < 300:
 		// The network has failed. If the server has never responded, a wrong endpoint or
 		// certificate is more likely, and the operator should see that at once.
-		return s.transport.responded.Load()
-	case "SlowDown", "RequestTimeout", "InternalError": // these do not always have a status of 5xx
-		return true
+		return !ofCredentials && c.transport.responded.Load()
+	case status >= 500:
+		return status != http.StatusNotImplemented // the SDK lacks those of proxies, such as 522
 	}
-	status := response.StatusCode
-	return status == http.StatusTooManyRequests || (status >= 500 && status != http.StatusNotImplemented)
+	return retry.IsErrorRetryables(retry.DefaultRetryables).IsErrorRetryable(err).Bool()
 }
 
 // stallTransport ends requests that make no progress. It sets no limit on their total time, because
@@ -81,6 +86,9 @@ type stallTransport struct {
 func timeoutOf(req *http.Request) time.Duration {
 	if req.Method == http.MethodPost && req.URL.Query().Has("uploadId") {
 		return completionTimeout
+	}
+	if req.Method == http.MethodPut && req.URL.Path == "/latest/api/token" {
+		return tokenTimeout
 	}
 	return stallTimeout + time.Duration(req.ContentLength/minDrainRate)*time.Second
 }

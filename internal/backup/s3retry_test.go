@@ -24,7 +24,7 @@ func inBubble(t *testing.T, test func(*testing.T, *s3test.Server, Store)) {
 	t.Helper()
 	bubble.Serial(t, func(t *testing.T) {
 		server := s3test.StartOn(bubble.Listen(t))
-		test(t, server, storeOf(t, server, StoreOptions{RetryFor: time.Minute}, bubble.Network{}.DialContext))
+		test(t, server, storeOf(t, server, StoreOptions{RetryFor: time.Minute}))
 	})
 }
 
@@ -96,6 +96,35 @@ func TestEveryRequestOutlastsSlowDown(t *testing.T) {
 		r, err := s.Open(t.Context(), "a.snap")
 		require.NoError(t, err)
 		r.Close()
+	})
+}
+
+func TestWhichFailuresAreTemporary(t *testing.T) {
+	cases := []struct {
+		status    int
+		code      string
+		temporary bool
+	}{
+		{400, "RequestTimeout", true},
+		{400, "ThrottlingException", true},
+		{400, "RequestLimitExceeded", true},
+		{429, "TooManyRequests", true},
+		{200, "InternalError", true},
+		{522, "", true},
+		{400, "InvalidArgument", false},
+		{403, "AccessDenied", false},
+		{404, "NoSuchBucket", false},
+		{501, "NotImplemented", false},
+	}
+	inBubble(t, func(t *testing.T, server *s3test.Server, s Store) {
+		for _, c := range cases {
+			server.Inject(func(w http.ResponseWriter, r *http.Request, next http.Handler) {
+				server.Inject(nil)
+				respond(c.status, "<Error><Code>"+c.code+"</Code></Error>")(w, r, next)
+			})
+			err := s.Put(t.Context(), "a.snap", strings.NewReader("x"))
+			require.Equal(t, c.temporary, err == nil, "%v: %v", c, err)
+		}
 	})
 }
 

@@ -5,20 +5,22 @@ import (
 	"context"
 	"crypto/md5"
 	"encoding/base64"
+	"errors"
 	"fmt"
 	"io"
 	"time"
 
-	"github.com/minio/minio-go/v7"
+	"github.com/aws/aws-sdk-go-v2/service/s3"
+	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 )
 
 const (
 	// abortTimeout bounds the removal of a failed upload, which delays a shutdown.
 	abortTimeout = time.Second
-	// An upload holds one part in memory. S3 accepts 10,000 parts, so their size doubles after
-	// every partsPerSize of them: an object can have 484 GiB.
-	partSize     = 8 << 20
-	partsPerSize = 2000
+	// An upload holds one part in memory. R2 requires parts of equal size, and S3 accepts maxParts
+	// of them, so an object can have 156 GiB.
+	partSize = 16 << 20
+	maxParts = 10_000
 )
 
 func (s *s3Store) Put(ctx context.Context, name string, r io.Reader) error {
@@ -30,29 +32,30 @@ func (s *s3Store) Put(ctx context.Context, name string, r io.Reader) error {
 	return nil
 }
 
-// upload stores an object of unknown size. minio's PutObject would allocate a complete part and
-// send three requests for the smallest increment.
+// upload stores an object of unknown size. The SDK's transfer manager would hold several parts in
+// memory, and could not repeat a request for retryFor.
 type upload struct {
 	*s3Store
 	name, key string
-	id        string // of the multipart upload, once it has begun
-	parts     []minio.CompletePart
+	id        *string // of the multipart upload, once it has begun
+	parts     []types.CompletedPart
 }
 
 // run sends r as one request if it is smaller than a part, and otherwise in parts.
 func (u *upload) run(ctx context.Context, r io.Reader) error {
 	var part bytes.Buffer
 	for {
-		limit := int64(partSize) << (len(u.parts) / partsPerSize)
 		part.Reset()
-		size, err := part.ReadFrom(io.LimitReader(r, limit))
+		size, err := part.ReadFrom(io.LimitReader(r, u.partSize))
 		switch {
 		case err != nil:
 			return err
-		case size < limit && len(u.parts) == 0:
+		case size < u.partSize && len(u.parts) == 0:
 			return u.retry(ctx, func() error { return u.sendWhole(ctx, part.Bytes()) })
 		case size == 0:
 			return u.retry(ctx, func() error { return u.complete(ctx) })
+		case len(u.parts) == maxParts:
+			return fmt.Errorf("a file in a bucket can have at most %d GiB: save to a directory", maxParts*partSize>>30)
 		}
 		if err := u.retry(ctx, func() error { return u.sendPart(ctx, part.Bytes()) }); err != nil {
 			return err
@@ -62,56 +65,65 @@ func (u *upload) run(ctx context.Context, r io.Reader) error {
 
 // contentMD5 returns the header Content-MD5. Every S3 server verifies it, and a bucket with Object
 // Lock requires it.
-func contentMD5(data []byte) string {
+func contentMD5(data []byte) *string {
 	digest := md5.Sum(data)
-	return base64.StdEncoding.EncodeToString(digest[:])
+	return new(base64.StdEncoding.EncodeToString(digest[:]))
 }
 
 func (u *upload) sendWhole(ctx context.Context, data []byte) error {
-	opts := minio.PutObjectOptions{DisableContentSha256: true, ServerSideEncryption: u.encryption}
-	body := bytes.NewReader(data)
-	_, err := u.core.PutObject(ctx, u.bucket, u.key, body, body.Size(), contentMD5(data), "", opts)
+	_, err := u.client.PutObject(ctx, &s3.PutObjectInput{
+		Bucket: &u.bucket, Key: &u.key, Body: bytes.NewReader(data), ContentMD5: contentMD5(data),
+		ServerSideEncryption: u.encryption, SSEKMSKeyId: u.kmsKeyID,
+	}, u.client.inRegion)
 	return err
 }
 
 func (u *upload) sendPart(ctx context.Context, data []byte) error {
-	if u.id == "" {
-		opts := minio.PutObjectOptions{ServerSideEncryption: u.encryption}
-		id, err := u.core.NewMultipartUpload(ctx, u.bucket, u.key, opts)
+	if u.id == nil {
+		begun, err := u.client.CreateMultipartUpload(ctx, &s3.CreateMultipartUploadInput{
+			Bucket: &u.bucket, Key: &u.key, ServerSideEncryption: u.encryption, SSEKMSKeyId: u.kmsKeyID,
+		}, u.client.inRegion)
 		if err != nil {
 			return err
 		}
-		u.id = id
+		u.id = begun.UploadId
 	}
-	opts := minio.PutObjectPartOptions{Md5Base64: contentMD5(data), DisableContentSha256: true}
-	body := bytes.NewReader(data)
-	part, err := u.core.PutObjectPart(ctx, u.bucket, u.key, u.id, len(u.parts)+1, body, body.Size(), opts)
+	number := int32(len(u.parts) + 1)
+	part, err := u.client.UploadPart(ctx, &s3.UploadPartInput{
+		Bucket: &u.bucket, Key: &u.key, UploadId: u.id, PartNumber: &number,
+		Body: bytes.NewReader(data), ContentMD5: contentMD5(data),
+	}, u.client.inRegion)
 	if err != nil {
 		return err
 	}
-	u.parts = append(u.parts, minio.CompletePart{PartNumber: part.PartNumber, ETag: part.ETag})
+	u.parts = append(u.parts, types.CompletedPart{PartNumber: &number, ETag: part.ETag})
 	return nil
 }
 
 func (u *upload) complete(ctx context.Context) error {
-	_, err := u.core.CompleteMultipartUpload(ctx, u.bucket, u.key, u.id, u.parts, minio.PutObjectOptions{})
-	if minio.ToErrorResponse(err).Code != minio.NoSuchUpload {
+	done, err := u.client.CompleteMultipartUpload(ctx, &s3.CompleteMultipartUploadInput{
+		Bucket: &u.bucket, Key: &u.key, UploadId: u.id,
+		MultipartUpload: &types.CompletedMultipartUpload{Parts: u.parts},
+	}, u.client.inRegion)
+	if err == nil && done.Bucket == nil && done.ETag == nil {
+		// The status 200 comes before the result, and the SDK accepts a response that ends there.
+		return errors.New("the response does not confirm the upload")
+	}
+	if !hasCode(err, "NoSuchUpload") {
 		return err
 	}
 	// An earlier try may have completed the upload, and lost only its response.
-	l := &listing{prefix: u.name}
-	_ = u.continueListing(ctx, l)
-	if len(l.found) > 0 {
+	if found, _ := u.List(ctx, u.name); len(found) > 0 {
 		return nil
 	}
 	return err
 }
 
 func (u *upload) abort(ctx context.Context) {
-	if u.id == "" {
+	if u.id == nil {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortTimeout)
 	defer cancel()
-	_ = u.core.AbortMultipartUpload(ctx, u.bucket, u.key, u.id) // Sweep repeats it
+	_ = u.abortUpload(ctx, &u.key, u.id) // Sweep repeats it
 }

@@ -34,11 +34,14 @@ func isolate() {
 		"KONSUL_AUTHOR":    "", // commands would otherwise state the name of the user
 		"KONSUL_HTTP_ADDR": nowhere,
 		"AWS_ENDPOINT_URL": "http://" + nowhere,
-		// Without a key, the S3 client asks the cloud's metadata service for one.
-		"AWS_ACCESS_KEY_ID":     "none",
-		"AWS_SECRET_ACCESS_KEY": "none",
-		"NO_PROXY":              direct,
-		"no_proxy":              direct,
+		// Otherwise the S3 client reads the user's profile, or asks the cloud's metadata service.
+		"AWS_CONFIG_FILE":             os.DevNull,
+		"AWS_SHARED_CREDENTIALS_FILE": os.DevNull,
+		"AWS_EC2_METADATA_DISABLED":   "true",
+		"AWS_ACCESS_KEY_ID":           "none",
+		"AWS_SECRET_ACCESS_KEY":       "none",
+		"NO_PROXY":                    direct,
+		"no_proxy":                    direct,
 	} {
 		_ = os.Setenv(name, value)
 	}

@@ -16,6 +16,9 @@ func TestTheUsersSettingsLeadNowhere(t *testing.T) {
 		{"AWS_ENDPOINT_URL_S3", "https://s3.example", ""},
 		{"AWS_ENDPOINT_URL", "", "http://" + nowhere},
 		{"AWS_ACCESS_KEY_ID", "", "none"},
+		{"AWS_CONFIG_FILE", "config", os.DevNull},
+		{"AWS_SHARED_CREDENTIALS_FILE", "", os.DevNull},
+		{"AWS_EC2_METADATA_DISABLED", "false", "true"},
 		{"no_proxy", "mirror", "mirror,.test,.example"},
 		{"KONSUL_TEST_KEEP", "logs", "logs"},
 	}

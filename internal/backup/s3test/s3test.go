@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"sync/atomic"
 
 	"github.com/johannesboyne/gofakes3"
@@ -58,14 +59,24 @@ func newServer() *Server {
 	return s
 }
 
-// Env returns the environment, as NAME=value, with which Konsul uses this server.
-func (s *Server) Env() []string {
+// Settings returns the variables, as NAME=value, with which Konsul uses this server, and neither
+// the user's profile nor the role of the machine.
+func (s *Server) Settings() []string {
 	return []string{
 		"AWS_ENDPOINT_URL_S3=" + s.URL,
 		"AWS_REGION=us-east-1",
 		"AWS_ACCESS_KEY_ID=test",
 		"AWS_SECRET_ACCESS_KEY=test-secret",
+		"AWS_EC2_METADATA_DISABLED=true",
+		"AWS_CONFIG_FILE=" + os.DevNull,
+		"AWS_SHARED_CREDENTIALS_FILE=" + os.DevNull,
 	}
+}
+
+// Env is Settings with a proxy that refuses all connections, for a process outside a network
+// namespace. A fault that ignores the endpoint then cannot reach Amazon.
+func (s *Server) Env() []string {
+	return append(s.Settings(), "HTTPS_PROXY=http://127.0.0.1:0")
 }
 
 // Inject passes all later requests to fault. nil ends the fault.

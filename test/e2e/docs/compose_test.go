@@ -176,7 +176,7 @@ func newProject(t *testing.T) *project {
 	require.NoError(t, err)
 	bucket := s3test.StartOn(l)
 	t.Cleanup(bucket.Close)
-	p.mustRun("export " + strings.Join(bucket.Env(), " "))
+	p.mustRun("export " + strings.Join(bucket.Settings(), " "))
 	p.mustRun("export KONSUL_BACKUP_DESTINATION=s3://" + s3test.Bucket + "/konsul")
 	return p
 }

@@ -23,7 +23,7 @@ import (
 func TestMain(m *testing.M) {
 	// start_bucket runs this program, because the bucket must be in the network of the page.
 	if os.Getenv("KONSUL_TEST_BUCKET") != "" {
-		fmt.Println(strings.Join(s3test.Start().Env(), " "))
+		fmt.Println(strings.Join(s3test.Start().Settings(), " "))
 		select {}
 	}
 	if os.Getenv("KONSUL_TEST_ISSUER") != "" {
