@@ -29,6 +29,7 @@ import (
 	"github.com/neogan74/konsul/consul/hostagent"
 	v1 "github.com/neogan74/konsul/consul/v1"
 	"github.com/neogan74/konsul/internal/fair"
+	"github.com/neogan74/konsul/internal/repository"
 	"github.com/neogan74/konsul/internal/security/certs"
 	"github.com/neogan74/konsul/internal/security/secretfile"
 	"github.com/neogan74/konsul/internal/setting"
@@ -69,7 +70,8 @@ func hostAgentCommand(p program, notify func()) *cobra.Command {
 		Short: "Run the agent of a host, for programs that expect Consul on localhost",
 		Long: "Run the agent of a host, which replaces Consul's client agent. Programs\n" +
 			"register their services with it, and it runs their checks. It forwards other\n" +
-			"requests to the servers. See docs/reference/host-agent.md.\n\n" +
+			"requests to the servers. See\n" +
+			repository.URL + "docs/reference/host-agent.md.\n\n" +
 			"--cacert, --client-cert, --client-key and --tls-server-name apply to the\n" +
 			"connections to the servers. SIGHUP has the effect of `konsul host reload`.",
 		Example: "  konsul host-agent --servers 10.0.0.1,10.0.0.2,10.0.0.3\n" +

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/neogan74/konsul/consul/hostagent"
+	"github.com/neogan74/konsul/internal/repository"
 )
 
 func hostImportCommand() *cobra.Command {
@@ -22,7 +23,7 @@ func hostImportCommand() *cobra.Command {
 			"the command lists them with their replacements. Consul's files do not change.\n\n" +
 			"Use --dry-run while Consul's agent still runs. Import after it has stopped, give\n" +
 			"the new data directory to the host agent's user, and start the host agent.\n" +
-			"See docs/guides/migration.md.",
+			"See " + repository.URL + "docs/guides/migration.md.",
 		Example: "  konsul host-agent import /var/lib/consul --dry-run\n" +
 			"  konsul host-agent import /var/lib/consul",
 		Args: cobra.ExactArgs(1),

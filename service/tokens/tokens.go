@@ -274,7 +274,7 @@ func (t *Tokens) DeleteSelf(ctx context.Context, c *request.Caller) (id string, 
 	id = c.Token().ID
 	if acl.LoginRuleOf(c.Name()) == "" {
 		return "", apierror.New("forbidden", "token %s is not from a login, so it cannot revoke itself: "+
-			"run `konsul acl token delete %s` with a token that has acl: write", id, id)
+			"run `konsul acl token delete %s` with a token that has acl: write", id, wire.ShellOperand(id))
 	}
 	_, err = request.Apply(ctx, t.backend, c, &command.Acl{Step: command.Acl_DELETE_TOKEN, Id: id})
 	return id, err

@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/security/certs"
 	"github.com/neogan74/konsul/internal/textfile"
 )
@@ -55,8 +56,8 @@ func tlsAuthority() *cobra.Command {
 				return explain("tls ca", err)
 			}
 			fmt.Fprintf(cmd.OutOrStdout(),
-				"Created %s and %s. Next: konsul tls cert NAME -o %s, with the names and addresses of each node.\n",
-				f.path(authorityCert), f.path(authorityKey), f.dir)
+				"Created %s and %s. Next: `konsul tls cert NAME -o %s`, with the names and addresses of each node.\n",
+				f.path(authorityCert), f.path(authorityKey), wire.ShellQuote(f.dir))
 			return nil
 		},
 	}
@@ -138,7 +139,7 @@ func (f *certFlags) issue(names []string, forClient bool, age time.Duration) (ce
 	}
 	if errors.Is(err, fs.ErrNotExist) {
 		return certs.Pair{}, fmt.Errorf("there is no certificate authority in %s: "+
-			"create one with `konsul tls ca -o %s`", f.dir, f.dir)
+			"create one with `konsul tls ca -o %s`", f.dir, wire.ShellQuote(f.dir))
 	}
 	if err != nil {
 		return certs.Pair{}, err

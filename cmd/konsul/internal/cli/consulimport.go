@@ -16,6 +16,7 @@ import (
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/client/clientenv"
 	"github.com/neogan74/konsul/consul/migrate"
+	"github.com/neogan74/konsul/internal/repository"
 )
 
 // The environment variables for the secret of Consul's token, as Consul's own commands have them.
@@ -37,8 +38,9 @@ func addConsulImport(cmd *cobra.Command, file *fileImport) {
 	cmd.Short += ", or from a running Consul"
 	cmd.Long += "\n\n" +
 		"With --from-consul, copy the keys, nodes, services and checks of a running\n" +
-		"Consul. See docs/guides/migration.md. The connection to Consul uses these\n" +
-		"variables:\n\n" +
+		"Consul. See\n" +
+		repository.URL + "docs/guides/migration.md.\n" +
+		"The connection to Consul uses these variables:\n\n" +
 		"  CONSUL_HTTP_TOKEN_FILE, CONSUL_HTTP_TOKEN, CONSUL_HTTP_SSL, CONSUL_CACERT,\n" +
 		"  CONSUL_CLIENT_CERT, CONSUL_CLIENT_KEY, CONSUL_TLS_SERVER_NAME\n\n" +
 		"The report begins with what needs action. It lists the data that is not\n" +

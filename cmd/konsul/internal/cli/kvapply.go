@@ -10,6 +10,7 @@ import (
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/cmd/konsul/internal/kvsource"
+	"github.com/neogan74/konsul/internal/repository"
 )
 
 // applyCommand is one run of `konsul kv apply`.
@@ -38,7 +39,8 @@ func kvApply(f *kvFlags, node LocalNode) *cobra.Command {
 		Long: "Make the keys below PREFIX equal to SOURCE, which is a directory, a YAML or\n" +
 			"JSON file, a backup, or `-`. The command prints the difference, asks for\n" +
 			"confirmation if standard input is a terminal, writes the keys that differ, and\n" +
-			"prints an undo command. See docs/guides/configuration-from-git.md.\n\n" +
+			"prints an undo command. See\n" +
+			repository.URL + "docs/guides/configuration-from-git.md.\n\n" +
 			"In a directory, the path of each file is a key. The file's bytes are the\n" +
 			"value, including a final newline. The command leaves out hidden files and the\n" +
 			"leftovers of editors and file managers, names them, and does not prune their\n" +

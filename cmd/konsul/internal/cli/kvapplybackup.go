@@ -8,6 +8,7 @@ import (
 
 	"github.com/neogan74/konsul/cmd/konsul/internal/kvsource"
 	"github.com/neogan74/konsul/internal/backup"
+	"github.com/neogan74/konsul/internal/repository"
 )
 
 const applyBackupHelp = "With --backup, the keys below PREFIX come back from a backup, without a\n" +
@@ -16,7 +17,8 @@ const applyBackupHelp = "With --backup, the keys below PREFIX come back from a b
 	"or a name that ends in .snap implies --backup. Keys get their flags and the TTL\n" +
 	"that they had left, but no lock. Keys that were to end with a session are\n" +
 	"omitted. The values are not parsed, and are shown only on a terminal or with\n" +
-	"--show-stored. See docs/guides/undo.md."
+	"--show-stored. See\n" +
+	repository.URL + "docs/guides/undo.md."
 
 // registerBackup adds the flags for a backup as the source.
 func (a *applyCommand) registerBackup(cmd *cobra.Command) {

@@ -14,13 +14,14 @@ import (
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/cmd/konsul/internal/kvdir"
 	"github.com/neogan74/konsul/cmd/konsul/internal/kvsource"
+	"github.com/neogan74/konsul/internal/repository"
 )
 
 const applyPulledHelp = "If `kv pull` has written SOURCE from the same cluster and prefix, the command\n" +
 	"writes only the files that you have changed since, and keeps the changes of\n" +
 	"others. If a file and its key have both changed, it writes nothing and exits\n" +
 	"with 1. --overwrite makes the prefix equal to the files instead. See\n" +
-	"docs/guides/pull.md.\n\n"
+	repository.URL + "docs/guides/pull.md.\n\n"
 
 // maxMergeNamed bounds the keys that a message about a merge names.
 const maxMergeNamed = 10
