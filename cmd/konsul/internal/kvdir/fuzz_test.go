@@ -1,43 +1,43 @@
 package kvdir
 
 import (
-	"os"
-	"path/filepath"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 )
 
-// readWritten returns the Metadata of a directory whose metaDir has these contents.
-func readWritten(t *testing.T, base, ttls string) (Metadata, error) {
-	t.Helper()
-	dir := t.TempDir()
-	require.NoError(t, os.Mkdir(filepath.Join(dir, metaDir), 0o700))
-	for name, content := range map[string]string{baseFile: base, ttlFile: ttls} {
-		require.NoError(t, os.WriteFile(filepath.Join(dir, metaDir, name), []byte(content), 0o600))
-	}
-	return ReadMetadata(dir)
+// What is read from a damaged line, and any name, survives being written and read again.
+func FuzzBaseLine(f *testing.F) {
+	f.Add(string(baseLines(planned, Base{"a b": HashOf(nil)})))
+	f.Add("=12 \"\xff")
+	f.Fuzz(func(t *testing.T, text string) {
+		sign, name, hash, err := parseBaseLine(text + "\n")
+		if err != nil {
+			sign, name, hash = agreed, text, HashOf([]byte(text))
+		}
+		signAgain, nameAgain, hashAgain, err := parseBaseLine(string(baseLines(sign, Base{name: hash})))
+		require.NoError(t, err)
+		require.Equal(t, sign, signAgain)
+		require.Equal(t, Base{name: hash}, Base{nameAgain: hashAgain})
+	})
 }
 
-// Whatever is read from a damaged directory, and any name, survives being written and read again.
-func FuzzMetadata(f *testing.F) {
-	hashes := Base{"a b": HashOf(nil), "../c": HashOf(nil)}
-	f.Add(string(baseLines(agreed, hashes))+"=12", "5 \"a b\"\n", "\"\n\xff%")
-	f.Add(string(baseLines(planned, hashes)), "", "a")
-	f.Add("\n", "-1 a", "")
-	f.Fuzz(func(t *testing.T, base, ttls, name string) {
-		m, err := readWritten(t, base, ttls)
+// As FuzzBaseLine, for ttlFile.
+func FuzzTTLs(f *testing.F) {
+	f.Add("5 \"a b\"\n4294967295 \"\\xff\"\n")
+	f.Add("-1 \"\r\n\xff%")
+	f.Fuzz(func(t *testing.T, text string) {
+		ttls, err := parseTTLs(text)
 		if err != nil {
-			m = Metadata{Base: Base{}, TTLs: map[string]time.Duration{}}
+			ttls = map[string]time.Duration{text: time.Minute}
 		}
-		m.Base[name], m.TTLs[name] = HashOf([]byte(name)), time.Minute
 		u := update{Dir: &Dir{ttls: map[string]int64{}}}
-		for name, ttl := range m.TTLs {
+		for name, ttl := range ttls {
 			u.ttls[name] = int64(ttl / time.Second)
 		}
-		again, err := readWritten(t, string(baseLines(agreed, m.Base)), u.ttlLines())
+		again, err := parseTTLs(u.ttlLines())
 		require.NoError(t, err)
-		require.Equal(t, m, again)
+		require.Equal(t, ttls, again)
 	})
 }

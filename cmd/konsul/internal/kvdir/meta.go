@@ -180,14 +180,22 @@ func ReadMetadata(dir string) (Metadata, error) {
 	if err := cmp.Or(errTTLs, errOrigin, errBase); err != nil {
 		return Metadata{}, err
 	}
-	m := Metadata{Incomplete: d.hasMark(incompleteFile), TTLs: map[string]time.Duration{}, Base: base, origin: origin}
+	ttls, err := parseTTLs(lines)
+	if err != nil {
+		return Metadata{}, d.failure("reading", path.Join(metaDir, ttlFile), err)
+	}
+	return Metadata{Incomplete: d.hasMark(incompleteFile), TTLs: ttls, Base: base, origin: origin}, nil
+}
+
+func parseTTLs(lines string) (map[string]time.Duration, error) {
+	ttls := map[string]time.Duration{}
 	for line := range strings.Lines(lines) {
 		var seconds uint32
 		var name string
 		if _, err := fmt.Sscanf(line, ttlFormat, &seconds, &name); err != nil {
-			return Metadata{}, d.failure("reading", path.Join(metaDir, ttlFile), err)
+			return nil, err
 		}
-		m.TTLs[name] = time.Duration(seconds) * time.Second
+		ttls[name] = time.Duration(seconds) * time.Second
 	}
-	return m, nil
+	return ttls, nil
 }

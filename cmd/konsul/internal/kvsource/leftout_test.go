@@ -103,7 +103,7 @@ func FuzzPatterns(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, text, name string) {
 		p, err := parsePattern(text)
-		if err != nil || len(text)+len(name) > 100 {
+		if err != nil || len(text)+len(name) > 50 { // each ** multiplies the time
 			return
 		}
 		// A directory is not entered if it matches, so all keys below it must be safe from --prune.
