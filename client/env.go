@@ -28,7 +28,8 @@ func NewFromEnv() (*Client, error) {
 //	KONSUL_TLS_SERVER_NAME  name in the nodes' certificates; default: the host in the address
 //
 // An empty variable counts as unset. With any of the last four, an address without a scheme means
-// https. All the files can be replaced while the program runs.
+// https. All the files can be replaced while the program runs. White space and quotes around a
+// value are removed; around a path they are an error.
 //
 // An error names the variable, and never contains a secret.
 func ConfigFromEnv() (Config, error) {
