@@ -32,6 +32,9 @@ var (
 //
 // The text of the error continues a sentence that begins with the name of the parameter.
 func ParseDuration(text string) (time.Duration, error) {
+	if d, err := time.ParseDuration(text); err == nil && d >= 0 { // quick, for the ttl of each put
+		return d, nil
+	}
 	text = strings.TrimSpace(text)
 	var days time.Duration
 	if number, rest, ok := strings.Cut(text, "d"); ok && isNumber(number) {

@@ -46,7 +46,7 @@ func TestWhatIsRefused(t *testing.T) {
 		},
 		{
 			"number without a unit", "raft: {snapshot_interval: 30}", nil,
-			[]string{"raft.snapshot_interval", "not a duration"},
+			[]string{"raft.snapshot_interval", "a duration with a unit"},
 		},
 		{"list for a scalar", "http: {port: [1]}", nil, []string{"http.port", "not a whole number"}},
 		{"scalar for a list", "raft: {join: 7}", nil, []string{"raft.join", "not a list"}},
@@ -100,7 +100,7 @@ func TestWhatIsRefused(t *testing.T) {
 		},
 		{
 			"a negative TTL of answers", "", []string{"--dns-ttl=-1s"},
-			[]string{"dns.ttl", "less than the minimum of 0s"},
+			[]string{"dns.ttl", "must not be negative"},
 		},
 		{"no host", "http: {host: ''}", nil, []string{"http.host", "0.0.0.0"}},
 		{

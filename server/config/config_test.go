@@ -416,7 +416,7 @@ func TestHistoryRetentionTakesDays(t *testing.T) {
 		r = mustLoad(t, "", nil, "--persistence-history-retention="+text)
 		require.Equal(t, hours*time.Hour, r.Persistence.HistoryRetention)
 	}
-	for _, bad := range []string{"d", "0d", "-1d", "1.5d", "999999d", "30"} {
+	for _, bad := range []string{"d", "0d", "-1d", "1h2d", "999999d", "30"} {
 		_, err := load(t, "", []string{"KONSUL_HISTORY_RETENTION=" + bad})
 		require.ErrorContains(t, err, "KONSUL_HISTORY_RETENTION", bad)
 	}

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/setting"
 )
 
@@ -38,8 +39,8 @@ func (o Option) parse(raw any) (any, error) {
 		n, err := strconv.ParseUint(s, 10, 64)
 		return n, replaceError(err, "%q is not a whole number of at least 0", s)
 	case KindDuration:
-		d, err := parseDuration(s)
-		return d, replaceError(err, "%q is not a duration like 500ms, 30s, 5m or 7d", s)
+		d, err := wire.ParseDuration(s)
+		return d, replaceError(err, "%q %w", s, err)
 	default:
 		return ParseSize(s)
 	}
@@ -112,15 +113,6 @@ func format(v any) string {
 }
 
 const day = 24 * time.Hour
-
-// parseDuration is time.ParseDuration, and also takes a number of days, such as 30d.
-func parseDuration(s string) (time.Duration, error) {
-	if number, ok := strings.CutSuffix(s, "d"); ok {
-		days, err := strconv.ParseUint(number, 10, 16) // 16 bits cannot overflow a Duration
-		return time.Duration(days) * day, err
-	}
-	return time.ParseDuration(s)
-}
 
 // formatDuration drops the zero parts that Duration.String adds (5m0s is 5m), and counts a month or
 // more in days.
