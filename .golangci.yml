@@ -49,6 +49,8 @@ linters:
       forbid:
         - pattern: ^time\.Time\.Unix(Nano|Micro|Milli)?$
           msg: the wall clock measures no durations; use internal/clock/mono, or say that this is a date
+        - pattern: ^(time\.Parse(Duration|InLocation)?|pflag\.FlagSet\.Duration.*)$
+          msg: times and durations have one parser each; use wire.ParseTime, wire.ParseDuration or cli.DurationVar
     thelper:
       tb: {name: false} # t, whatever it is
     # tools/style/layers.go has the order of the packages. These rules say what an order cannot: who
@@ -135,6 +137,10 @@ linters:
       # Tests need no docstrings, and may ignore errors of their setup.
       - path: _test\.go
         linters: [errcheck, forbidigo, revive]
+      # The parsers themselves, code that reads only what Konsul has written, and tools for developers.
+      - path: ^(client/wire|internal/backup|internal/failpoint|cmd/konsul/internal/cli/guard|bench|test)/
+        text: one parser each
+        linters: [forbidigo]
       # S2 is the stored format of blobs and of the history. Its library recommends MinLZ for new
       # work, but still fixes errors. Snappy would make repetitive values several times larger.
       - text: 'SA1019: .*/s2\.Encode is deprecated'
