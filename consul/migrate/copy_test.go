@@ -67,11 +67,12 @@ func (m *move) pass(want string) migrate.Report {
 	}
 	got := fmt.Sprintf("%d copied, %d unchanged, %d deleted, %d skipped, %d gone, %d locked, %d kept, %d refused",
 		r.Keys, r.Unchanged, r.Deleted, r.Skipped, r.Gone, r.Locked.Count, r.Kept.Count, r.Refused.Count)
-	for part := range strings.SplitSeq(got, ", ") {
-		if !strings.HasPrefix(part, "0 ") != strings.Contains(", "+want+",", ", "+part+",") {
-			m.t.Fatalf("%s\nwant %s", got, want)
-		}
+	counts := func(text string) []string {
+		return slices.DeleteFunc(strings.Split(text, ", "), func(part string) bool {
+			return part == "" || strings.HasPrefix(part, "0 ")
+		})
 	}
+	require.ElementsMatch(m.t, counts(want), counts(got))
 	return r
 }
 
