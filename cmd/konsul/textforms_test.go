@@ -104,7 +104,7 @@ func TestEveryKindOfFileWorksInEveryForm(t *testing.T) {
 				{use: "tls cert other", want: "other.pem"},
 				{use: "host-agent import consul --config-dir defs --data-dir new --dry-run",
 					want: `service "db"` + "\n" + `service "web"`},
-				{use: "agent --print-config --raft-node-id node1 --tls-peer-cert-file node1.pem " +
+				{use: "agent --print-config --data-dir new --raft-node-id node1 --tls-peer-cert-file node1.pem " +
 					"--tls-peer-key-file node1-key.pem --tls-peer-ca-file ca.pem", want: "node1.pem"},
 			} {
 				if kind.check != "" {

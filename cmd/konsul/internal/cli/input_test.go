@@ -84,7 +84,7 @@ func TestAnExportOfConsulIsBoundedForEachKey(t *testing.T) {
 	key := `{"key":"k","value":"` + strings.Repeat("AAAA", client.MaxValueLen/3) + `"}`
 	run(t, "["+strings.Repeat(key+",", 9)+key+"]", "import", "-", "--http-addr", n.URL)
 	require.Len(t, n.bodies, 1)
-	require.Equal(t, 10, strings.Count(n.bodies[0], "base64"))
+	require.Equal(t, 10, strings.Count(n.bodies[0], `"base64"`))
 
 	var o outcome
 	huge := `[{"key":"k","value":"` + strings.Repeat("AAAA", 16<<20) + `"}]`
