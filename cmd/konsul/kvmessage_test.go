@@ -11,6 +11,8 @@ import (
 
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/cluster"
+	"github.com/neogan74/konsul/internal/logformat"
 	"github.com/neogan74/konsul/internal/testkit"
 )
 
@@ -80,6 +82,23 @@ func TestTheLogShowsOrdinaryTextAsTyped(t *testing.T) {
 	}
 }
 
+func TestAJoinerDoesNotFailAWriteDuringAnUpgrade(t *testing.T) {
+	first := &apitest.Cluster{StatusFunc: func() (s cluster.Status) {
+		s.Format = logformat.First
+		return s
+	}}
+	s := apitest.Start(t, apitest.Config{}, apitest.NewLocal(t), first)
+	t.Setenv("KONSUL_HTTP_ADDR", s.URL)
+	for _, c := range []struct{ stdin, line string }{
+		{"", "kv put a/k v"}, {"", "kv add a/n 1"}, {"", "kv delete a/k"}, {"", "kv copy a/ b/"},
+		{`{"then":[{"op":"set","key":"c","value":""}]}`, "txn -"},
+		{"k: v", "kv apply --prefix d/ -"},
+		{`{"kv":{"e":""}}`, "import -"},
+	} {
+		logsMessage(t, s, c.stdin, c.line, "🧑\u200d💻 "+c.line, "🧑💻 "+c.line)
+	}
+}
+
 func TestAnEarlierNodeThatRefusesAJoinerGetsAdvice(t *testing.T) {
 	earlier := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
@@ -89,5 +108,5 @@ func TestAnEarlierNodeThatRefusesAJoinerGetsAdvice(t *testing.T) {
 	defer earlier.Close()
 	o := execute(t, "", "kv", "put", "k", "v", "--http-addr", earlier.URL, "-m", "🧑\u200d💻")
 	require.Equal(t, 2, o.code)
-	require.Contains(t, o.stderr, "upgrade it, or remove U+200D from -m")
+	require.Contains(t, o.stderr, "upgrade it, or remove the joiners from -m")
 }

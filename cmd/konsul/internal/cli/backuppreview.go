@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/spf13/cobra"
+
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/internal/backup"
 	"github.com/neogan74/konsul/internal/logformat"
@@ -75,16 +77,20 @@ func (r *clusterRestore) confirm(o client.RestoreOptions) error {
 // faults of a backup have other codes, and any other bad request also fails the restore itself.
 func lacksDryRun(err error) bool { return errors.Is(err, client.ErrBadRequest) }
 
-// formatTime bounds the request for the log format, which a restore does not depend on.
+// formatTime bounds the request for the log format, which no command depends on.
 const formatTime = 5 * time.Second
 
-// effects promises a way back only if the log format shows that every member keeps the replaced
-// data.
-func (r *clusterRestore) effects() string {
-	ctx, cancel := context.WithTimeout(r.cmd.Context(), min(r.f.timeout, formatTime))
+// knownFormat returns the format of the cluster's log; 0 if the node does not tell it.
+func (c *connection) knownFormat(cmd *cobra.Command, of *client.Client) uint32 {
+	ctx, cancel := context.WithTimeout(cmd.Context(), min(c.timeout, formatTime))
 	defer cancel()
-	s, err := r.c.Cluster().Status(ctx)
-	if err != nil || s.Format < logformat.V7 {
+	s, _ := of.Cluster().Status(ctx)
+	return s.Format
+}
+
+// effects promises an undo only if the log format shows that all members keep the replaced data.
+func (r *clusterRestore) effects() string {
+	if r.f.knownFormat(r.cmd, r.c) < logformat.V7 {
 		return restoreEffects + noWayBack
 	}
 	return restoreEffects + wayBack

@@ -148,6 +148,7 @@ func (c *connection) client(cmd *cobra.Command) (*client.Client, error) {
 	if err != nil {
 		return nil, usage(cmd, "%w", err)
 	}
+	c.fitMessage(cmd, made)
 	ctx, cancel := context.WithTimeout(cmd.Context(), min(lookupTimeout, c.timeout))
 	defer cancel()
 	if nodes := len(made.Cluster().Nodes(ctx)); nodes > len(made.Addresses()) {

@@ -27,7 +27,7 @@ func kvDelete(f *kvFlags) *cobra.Command {
 		Args:              args(1, 1),
 		ValidArgsFunction: completeKeys(f),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			options := []client.WriteOption{client.Message(message)}
+			var options []client.WriteOption
 			if cmd.Flags().Changed("cas") {
 				if prefix {
 					return usage(cmd, "--cas and --prefix exclude each other")
@@ -49,7 +49,7 @@ func kvDelete(f *kvFlags) *cobra.Command {
 					}
 					return printDeleted(cmd, f, args[0], result.Deleted > 0)
 				}
-				return deleteKey(cmd, f, c, args[0], options)
+				return deleteKey(cmd, f, c, args[0], append(options, client.Message(message)))
 			})
 		},
 	}

@@ -43,7 +43,7 @@ func kvPut(f *kvFlags) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			options := []client.WriteOption{client.Message(message)}
+			var options []client.WriteOption
 			if cmd.Flags().Changed("cas") {
 				options = append(options, client.CAS(cas))
 			}
@@ -61,6 +61,7 @@ func kvPut(f *kvFlags) *cobra.Command {
 			}
 			name := readable([]byte(args[0]))
 			return f.run(cmd, "kv put "+name, func(c *client.Client) error {
+				options = append(options, client.Message(message))
 				put := func() (client.PutResult, error) { return c.Put(cmd.Context(), args[0], value, options...) }
 				done := "set"
 				switch {

@@ -3,6 +3,7 @@ package cli
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"unicode"
 
@@ -10,6 +11,7 @@ import (
 
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/internal/logformat"
 )
 
 // registerMessage adds the flag -m to a command that writes keys.
@@ -27,7 +29,7 @@ func (f *messageFlag) Set(text string) error {
 	if *f != "" {
 		return nil
 	}
-	line := strings.Map(dropUnprintable, wire.FirstLine(text))
+	line := without(wire.FirstLine(text), wire.IsUnprintable)
 	if len(line) > wire.MaxMessageLen {
 		const ellipsis = "..."
 		start := line[:wire.MaxMessageLen-len(ellipsis)]
@@ -43,24 +45,36 @@ func (f *messageFlag) String() string { return string(*f) }
 // Type implements pflag.Value.
 func (*messageFlag) Type() string { return "string" }
 
-func dropUnprintable(r rune) rune {
-	if wire.IsUnprintable(r) {
-		return -1
-	}
-	return r
+// without removes characters from text, and replaces its invalid bytes.
+func without(text string, unwanted func(rune) bool) string {
+	return string(slices.DeleteFunc([]rune(text), unwanted))
 }
 
-// withMessageAdvice adds advice to the error of a command if an earlier version of the node would
-// refuse its message. That node's error does not name the character.
-func withMessageAdvice(cmd *cobra.Command, err error) error {
+// invisibleMessage returns the message of a command if it has a character that needs log format 7,
+// such as the joiner of an emoji. It returns nil for any other.
+func invisibleMessage(cmd *cobra.Command) *messageFlag {
 	flag := cmd.Flags().Lookup("message")
-	if flag == nil || !errors.Is(err, client.ErrBadRequest) {
+	if flag == nil || !strings.ContainsFunc(flag.Value.String(), isInvisible) {
+		return nil
+	}
+	return flag.Value.(*messageFlag)
+}
+
+func isInvisible(r rune) bool { return !unicode.IsGraphic(r) }
+
+// fitMessage drops the characters that would fail the write during an upgrade. So a command reads
+// its message after it has made its client.
+func (c *connection) fitMessage(cmd *cobra.Command, to *client.Client) {
+	if m := invisibleMessage(cmd); m != nil && c.knownFormat(cmd, to) == logformat.First {
+		*m = messageFlag(without(string(*m), isInvisible))
+	}
+}
+
+// withMessageAdvice is for a token that may not read the log format. The error of an earlier node
+// does not name the character.
+func withMessageAdvice(cmd *cobra.Command, err error) error {
+	if invisibleMessage(cmd) == nil || !errors.Is(err, client.ErrBadRequest) {
 		return err
 	}
-	for _, r := range flag.Value.String() {
-		if !unicode.IsGraphic(r) {
-			return fmt.Errorf("%w; if the node is older than this command, upgrade it, or remove %U from -m", err, r)
-		}
-	}
-	return err
+	return fmt.Errorf("%w; if the node is older than this command, upgrade it, or remove the joiners from -m", err)
 }
