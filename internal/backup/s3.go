@@ -182,7 +182,7 @@ func (s *s3Store) Sweep(ctx context.Context, log hclog.Logger) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	request := &s3.ListMultipartUploadsInput{Bucket: &s.bucket, Prefix: new(s.prefix + scheduledPrefix)}
-	err := s.client.followRegion(func() error {
+	err := s.client.send(ctx, func() error {
 		list, err := s.client.ListMultipartUploads(ctx, request, s.client.inRegion)
 		if err != nil {
 			return err

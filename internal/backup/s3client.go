@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"os"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -18,8 +19,6 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 	awshttp "github.com/aws/aws-sdk-go-v2/aws/transport/http"
 	"github.com/aws/aws-sdk-go-v2/config"
-	"github.com/aws/aws-sdk-go-v2/credentials/processcreds"
-	"github.com/aws/aws-sdk-go-v2/feature/ec2/imds"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/smithy-go"
 	"github.com/aws/smithy-go/logging"
@@ -27,13 +26,8 @@ import (
 	smithyhttp "github.com/aws/smithy-go/transport/http"
 
 	"github.com/neogan74/konsul/internal/outbound"
+	"github.com/neogan74/konsul/internal/setting"
 )
-
-// refreshBefore is how long before their expiry credentials are replaced. Otherwise they could
-// expire while a request is under way.
-const refreshBefore = 5 * time.Minute
-
-var errCredentials = errors.New("cannot get credentials")
 
 type dialFunc func(ctx context.Context, network, addr string) (net.Conn, error)
 
@@ -41,29 +35,20 @@ type dialFunc func(ctx context.Context, network, addr string) (net.Conn, error)
 type s3Client struct {
 	*s3.Client
 	transport stallTransport
-	provider  aws.CredentialsProvider
-	source    atomic.Pointer[string] // of the last credentials; nil before the first
-	region    atomic.Pointer[string] // the configured one, until the bucket names another
+	provider  atomic.Pointer[aws.CredentialsProvider]
+	last      atomic.Pointer[aws.Credentials] // nil before the first
+	region    atomic.Pointer[string]          // the configured one, until the bucket names another
 }
 
 // newS3Client takes endpoint, region and credentials from the environment and the profile, like
 // Amazon's tools. dial is nil except in tests, where it also replaces the proxy.
 func newS3Client(dial dialFunc) (*s3Client, error) {
+	trimAWSVariables()
 	c := new(s3Client)
-	// The SDK adds AWS_CA_BUNDLE only to its own kind of HTTP client, which takes no RoundTripper.
-	// So that client only carries the authorities, and sendBounded replaces it.
-	cfg, err := config.LoadDefaultConfig(context.Background(),
-		config.WithHTTPClient(awshttp.NewBuildableClient()),
-		config.WithAPIOptions([]func(*middleware.Stack) error{c.sendBounded}),
-		config.WithRetryer(func() aws.Retryer { return aws.NopRetryer{} }),
-		config.WithCredentialsCacheOptions(func(o *aws.CredentialsCacheOptions) { o.ExpiryWindow = refreshBefore }),
-		config.WithDefaultRegion("us-east-1"),
-		config.WithLogger(logging.Nop{}),
-	)
+	cfg, err := c.load()
 	if err != nil {
 		return nil, fmt.Errorf("reading the AWS_ variables and the AWS profile: %w", err)
 	}
-	c.provider = cfg.Credentials
 	c.region.Store(&cfg.Region)
 	c.Client = s3.NewFromConfig(cfg, forAllServers, func(o *s3.Options) { o.Credentials = c })
 	if !validEndpoint(cfg.BaseEndpoint) || !validEndpoint(c.Options().BaseEndpoint) {
@@ -87,6 +72,37 @@ func newS3Client(dial dialFunc) (*s3Client, error) {
 	}
 	c.transport.next = outbound.Transport(transport)
 	return c, nil
+}
+
+// trimAWSVariables removes stray characters from the variables of the SDK. It changes the
+// environment, because the SDK reads them only from there.
+func trimAWSVariables() {
+	for _, pair := range os.Environ() {
+		name, value, _ := strings.Cut(pair, "=")
+		if strings.HasPrefix(name, "AWS_") {
+			_ = os.Setenv(name, setting.Trim(value)) // the name is valid
+		}
+	}
+}
+
+// load reads the variables and the profile, and replaces the provider of credentials. It sends no
+// request. After an error, the client keeps its provider.
+func (c *s3Client) load() (aws.Config, error) {
+	// The SDK adds AWS_CA_BUNDLE only to its own kind of HTTP client, which takes no RoundTripper.
+	// So that client only carries the authorities, and sendBounded replaces it.
+	cfg, err := config.LoadDefaultConfig(context.Background(),
+		config.WithHTTPClient(awshttp.NewBuildableClient()),
+		config.WithAPIOptions([]func(*middleware.Stack) error{c.sendBounded}),
+		config.WithRetryer(func() aws.Retryer { return aws.NopRetryer{} }),
+		config.WithDefaultsMode(aws.DefaultsModeLegacy), // "auto" would ask the metadata service
+		config.WithCredentialsCacheOptions(func(o *aws.CredentialsCacheOptions) { o.ExpiryWindow = refreshBefore }),
+		config.WithDefaultRegion("us-east-1"),
+		config.WithLogger(logging.Nop{}),
+	)
+	if err == nil {
+		c.provider.Store(&cfg.Credentials)
+	}
+	return cfg, err
 }
 
 // validEndpoint reports whether endpoint is unset, or an HTTP or HTTPS URL with only a host.
@@ -127,31 +143,17 @@ func (c *s3Client) sendBounded(stack *middleware.Stack) error {
 	return stack.Deserialize.Add(middleware.DeserializeMiddlewareFunc("SendBounded", send), middleware.After)
 }
 
-// Retrieve implements aws.CredentialsProvider. Its errors wrap errCredentials.
-func (c *s3Client) Retrieve(ctx context.Context) (aws.Credentials, error) {
-	credentials, err := c.provider.Retrieve(ctx)
-	if err == nil {
-		c.source.Store(new(credentials.Source))
-		return credentials, nil
-	}
-	if process, ok := errors.AsType[*processcreds.ProviderError](err); ok {
-		// The outer error quotes the output of the process, which has the secret key.
-		err = fmt.Errorf("credential_process: %w", cmp.Or(errors.Unwrap(process.Err), process.Err))
-	}
-	if failed, ok := errors.AsType[*smithy.OperationError](err); ok && failed.ServiceID == imds.ServiceID {
-		err = fmt.Errorf("%w (without the role of an instance, set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY)", err)
-	}
-	return credentials, fmt.Errorf("%w: %w", errCredentials, err)
-}
-
 // inRegion is the option that sends a request to the region of the bucket.
 func (c *s3Client) inRegion(o *s3.Options) { o.Region = *c.region.Load() }
 
-// followRegion runs a request that has the option inRegion. If the bucket is in another region, it
-// repeats the request there, as Amazon's command line does. Later requests go there at once.
-func (c *s3Client) followRegion(request func() error) error {
-	used := *c.region.Load()
+// send runs a request that has the option inRegion. It repeats the request if the bucket refuses
+// outdated credentials, or is in another region. Later requests go to that region at once.
+func (c *s3Client) send(ctx context.Context, request func() error) error {
+	used, credentials := *c.region.Load(), c.last.Load()
 	err := request()
+	if refusesCredentials(err) && c.renew(ctx, credentials) {
+		err = request()
+	}
 	region := regionOf(err)
 	if region == "" {
 		return err
@@ -188,10 +190,12 @@ func (c *s3Client) advise(err error) error {
 		return err
 	case errors.As(err, new(x509.UnknownAuthorityError)):
 		return fmt.Errorf("%w (set SSL_CERT_FILE to a readable file with the certificate authority of the bucket)", err)
-	case statusOf(err) != http.StatusForbidden:
+	case hasCode(err, "NoSuchBucket"):
+		return fmt.Errorf("%w (create the bucket, or check its name and AWS_ENDPOINT_URL)", err)
+	case !refusesCredentials(err):
 		return err
 	}
-	source := aws.ToString(c.source.Load())
+	source := cmp.Or(c.last.Load(), new(aws.Credentials)).Source
 	if source == config.CredentialsSourceName {
 		source = "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
 	}

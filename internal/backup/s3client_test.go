@@ -119,6 +119,39 @@ func TestRequestsSuitOtherServers(t *testing.T) {
 	r.Close()
 }
 
+func TestStrayCharactersOfAWSVariablesAreRemoved(t *testing.T) {
+	for _, form := range []string{"%s=%s\r", `%s="%s"`, "%s='%s' \r"} {
+		server := s3test.Start()
+		var settings []string
+		for _, pair := range server.Settings() {
+			name, value, _ := strings.Cut(pair, "=")
+			settings = append(settings, fmt.Sprintf(form, name, value))
+		}
+		server.Inject(func(w http.ResponseWriter, r *http.Request, next http.Handler) {
+			assert.Regexp(t, `Credential=test/\d+/us-east-1/`, r.Header.Get("Authorization"))
+			next.ServeHTTP(w, r)
+		})
+		s := storeOf(t, server, StoreOptions{}, settings...)
+		_, err := s.List(t.Context(), "")
+		require.NoError(t, err)
+		require.Equal(t, "test-secret", s.(*s3Store).client.last.Load().SecretAccessKey)
+	}
+}
+
+func TestTheDefaultsModeAsksNoMetadataService(t *testing.T) {
+	server := s3test.Start()
+	server.Inject(func(http.ResponseWriter, *http.Request, http.Handler) { t.Error("the service got a request") })
+	storeOf(t, server, StoreOptions{},
+		"AWS_DEFAULTS_MODE=auto", "AWS_EC2_METADATA_SERVICE_ENDPOINT="+server.URL, "AWS_EC2_METADATA_DISABLED=false")
+}
+
+func TestAMissingBucketGetsAdvice(t *testing.T) {
+	_, s := bucket(t)
+	s.(*s3Store).bucket = "missing"
+	_, err := s.List(t.Context(), "")
+	require.ErrorContains(t, err, "create the bucket")
+}
+
 // issueRole is a stand-in for the services that issue the key "role" for an hour: STS, and those of
 // a container and of an instance.
 func issueRole(w http.ResponseWriter, r *http.Request) {

@@ -39,7 +39,7 @@ const (
 // returns the last error. The SDK would count tries, and backoff.Retry would count from the start
 // of a long upload.
 func (s *s3Store) retry(ctx context.Context, request func() error) error {
-	err := s.client.followRegion(request)
+	err := s.client.send(ctx, request)
 	giveUp := time.Now().Add(s.retryFor)
 	pauses := backoff.ExponentialBackOff{
 		InitialInterval:     firstRetryPause,
@@ -51,7 +51,7 @@ func (s *s3Store) retry(ctx context.Context, request func() error) error {
 		if sleep.For(ctx, pauses.NextBackOff()) != nil {
 			break
 		}
-		err = s.client.followRegion(request)
+		err = s.client.send(ctx, request)
 	}
 	return err
 }
@@ -63,7 +63,7 @@ func (c *s3Client) isTemporary(err error) bool {
 	}
 	status, ofCredentials := statusOf(err), errors.Is(err, errCredentials)
 	switch {
-	case ofCredentials && c.source.Load() != nil:
+	case ofCredentials && c.last.Load() != nil:
 		return true // a refresh has failed, with settings that have worked
 	case status < 300:
 		// The network has failed. If the server has never responded, a wrong endpoint or
