@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"net/url"
 	"slices"
 	"strconv"
@@ -16,8 +17,11 @@ const maxParams = 16
 
 // Query holds the parameters of a request. The handler must read every parameter: unknown ones are
 // refused, because a misspelt cas would turn a conditional write into an unconditional one.
+//
+// A malformed parameter reads as a missing one. So the handler must call Done before it acts.
 type Query struct {
 	params []param
+	err    error // the first refusal
 }
 
 type param struct {
@@ -67,8 +71,14 @@ func (q *Query) find(name string) (*param, bool) {
 // Empty reports whether the request has no parameters.
 func (q *Query) Empty() bool { return len(q.params) == 0 }
 
-// Text returns a parameter and marks it as read.
-func (q *Query) Text(name string) (string, bool) {
+// Text returns a parameter and marks it as read; "" if there is none.
+func (q *Query) Text(name string) string {
+	v, _ := q.Lookup(name)
+	return v
+}
+
+// Lookup is Text, and also reports whether the parameter is given.
+func (q *Query) Lookup(name string) (string, bool) {
 	p, ok := q.find(name)
 	if !ok {
 		return "", false
@@ -109,65 +119,75 @@ func (q *Query) Texts(name string) (values []string) {
 
 // Flag returns a boolean parameter; "?raw" is the same as "?raw=true". It ignores case, because
 // Python programs send "True".
-func (q *Query) Flag(name string) (bool, error) {
-	v, ok := q.Text(name)
-	v = strings.ToLower(v)
-	switch {
-	case !ok || v == "false" || v == "0":
-		return false, nil
-	case v == "" || v == "true" || v == "1":
-		return true, nil
+func (q *Query) Flag(name string) bool {
+	v, given := q.Lookup(name)
+	switch strings.ToLower(v) {
+	case "", "true", "1":
+		return given
+	case "false", "0":
+		return false
 	}
-	return false, apierror.BadRequest("parameter %s must be true or false", name)
+	q.Refuse("parameter %s must be true or false", name)
+	return false
 }
 
 // Number returns a parameter that is a non-negative integer.
-func (q *Query) Number(name string) (n uint64, given bool, err error) {
-	v, ok := q.Text(name)
-	if !ok {
-		return 0, false, nil
+func (q *Query) Number(name string) (n uint64, given bool) {
+	v, given := q.Lookup(name)
+	if !given {
+		return 0, false
 	}
-	n, err = strconv.ParseUint(v, 10, 64)
+	n, err := strconv.ParseUint(v, 10, 64)
 	if err != nil {
-		return 0, false, apierror.BadRequest("parameter %s must be a whole number from 0 to 18446744073709551615", name)
+		q.Refuse("parameter %s must be a whole number from 0 to 18446744073709551615", name)
+		return 0, false
 	}
-	return n, true, nil
+	return n, true
 }
 
 // Point returns a parameter that selects a state of the history; the zero Point if it is missing.
-func (q *Query) Point(name string) (wire.Point, error) {
-	v, ok := q.Text(name)
-	if !ok {
-		return wire.Point{}, nil
+func (q *Query) Point(name string) wire.Point {
+	v, given := q.Lookup(name)
+	if !given {
+		return wire.Point{}
 	}
 	p, err := wire.ParsePoint(v)
 	if before, offset, ok := strings.CutLast(v, " "); err != nil && ok {
 		// The plus sign of a time zone becomes a space unless the client has escaped it.
 		if p, err := wire.ParsePoint(before + "+" + offset); err == nil {
-			return p, nil
+			return p
 		}
 	}
 	if err != nil {
-		return p, apierror.BadRequest("parameter %s %v", name, err)
+		q.Refuse("parameter %s %v", name, err)
 	}
-	return p, nil
+	return p
 }
 
 // Duration returns a parameter that is a duration, such as "30s".
-func (q *Query) Duration(name string) (d time.Duration, given bool, err error) {
-	v, ok := q.Text(name)
-	if !ok {
-		return 0, false, nil
+func (q *Query) Duration(name string) (d time.Duration, given bool) {
+	v, given := q.Lookup(name)
+	if !given {
+		return 0, false
 	}
-	d, err = wire.ParseDuration(v)
+	d, err := wire.ParseDuration(v)
 	if err != nil {
-		return 0, false, apierror.BadRequest("parameter %s %v", name, err)
+		q.Refuse("parameter %s %v", name, err)
 	}
-	return d, true, nil
+	return d, err == nil
 }
 
-// Done returns an error if the handler has not read a parameter.
+// Refuse makes Done return a bad request, unless there is an earlier refusal.
+func (q *Query) Refuse(format string, args ...any) { q.Check(apierror.BadRequest(format, args...)) }
+
+// Check is Refuse for the result of a check, which may be nil.
+func (q *Query) Check(err error) { q.err = cmp.Or(q.err, err) }
+
+// Done returns the first refusal, or an error if the handler has not read a parameter.
 func (q *Query) Done() error {
+	if q.err != nil {
+		return q.err
+	}
 	for _, p := range q.params {
 		if !p.taken {
 			return apierror.BadRequest("unknown parameter %q%s", p.name, paramHints[p.name])

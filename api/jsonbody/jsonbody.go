@@ -41,15 +41,23 @@ var Small = Limits{Subject: "request", Bytes: 64 << 10, Elements: 1024}
 // condition, and Bytes bounds the rules of a policy.
 var Admin = Limits{Subject: "request", Bytes: 64 << 10, Elements: 64 << 10, AllowNull: true}
 
-// Read decodes the body of r into v. The content type may also be missing or curl's default.
+// Read decodes the body of r into v.
 func Read(r *api.Request, l Limits, v any) error {
-	if t := r.HTTP().Header.Get("Content-Type"); !IsJSON(t) && !IsUnspecified(t) {
-		return api.Unsupported("content type %q is not supported: send application/json", t)
+	if err := CheckType(r); err != nil {
+		return err
 	}
 	if err := r.ReadJSON(l.Subject, l.Bytes); err != nil {
 		return err
 	}
 	return unmarshal(r.Body, l, v)
+}
+
+// CheckType refuses a content type that is not JSON, missing or curl's default.
+func CheckType(r *api.Request) error {
+	if t := r.HTTP().Header.Get("Content-Type"); !IsJSON(t) && !IsUnspecified(t) {
+		return api.Unsupported("content type %q is not supported: send application/json", t)
+	}
+	return nil
 }
 
 // IsJSON reports whether a content type is application/json.

@@ -13,7 +13,6 @@ import (
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/security/acl"
-	"github.com/neogan74/konsul/service/apierror"
 	"github.com/neogan74/konsul/service/backups"
 	"github.com/neogan74/konsul/service/permission"
 )
@@ -62,15 +61,11 @@ func (h backupHandlers) list(r *api.Request) error {
 }
 
 func (h backupHandlers) download(r *api.Request) error {
-	since, _, err := r.Query.Number("since")
-	level, _ := r.Query.Text("consistency")
-	if err := cmp.Or(err, r.Query.Done()); err != nil {
+	o := backups.StreamOptions{Stale: readStale(r)}
+	o.Since, _ = r.Query.Number("since")
+	if err := r.Query.Done(); err != nil {
 		return err
 	}
-	if level != "" && level != "linearizable" && level != "stale" {
-		return apierror.BadRequest("parameter consistency must be linearizable or stale")
-	}
-	o := backups.StreamOptions{Since: since, Stale: level == "stale"}
 	body := io.Writer(r)
 	contentType := api.Bytes
 	if r.AcceptsMultipart() {
@@ -138,12 +133,10 @@ func (h backupHandlers) progress(r *api.Request) error {
 }
 
 func (h backupHandlers) upload(r *api.Request) error {
-	withACL, err := r.Query.Flag("with_acl")
-	dryRun, dryRunErr := r.Query.Flag("dry_run")
-	if err := cmp.Or(err, dryRunErr, r.Query.Done(), r.CheckEncoding()); err != nil {
+	o := backups.RestoreOptions{WithACL: r.Query.Flag("with_acl"), DryRun: r.Query.Flag("dry_run")}
+	if err := cmp.Or(r.Query.Done(), r.CheckEncoding()); err != nil {
 		return err
 	}
-	o := backups.RestoreOptions{WithACL: withACL, DryRun: dryRun}
 	res, err := h.backups.RestoreUpload(r.Context(), r.Caller(), r.LongFiles, o)
 	return respond(r, restored(nil, res), err)
 }

@@ -7,23 +7,16 @@ import (
 	"github.com/neogan74/konsul/api/jsonbody"
 )
 
-// noBody reads the body of a request that has none. It accepts {}, which some clients send.
-func noBody(r *api.Request) error {
-	if r.HTTP().ContentLength == 0 {
-		return nil
+// noMore returns an error if the request has a parameter that was not read, or a body. It accepts
+// {}, which some clients send.
+func noMore(r *api.Request) error {
+	if err := r.Query.Done(); err != nil || r.HTTP().ContentLength == 0 {
+		return err
 	}
 	if err := r.ReadJSON(jsonbody.Small.Subject, jsonbody.Small.Bytes); err != nil || len(r.Body) == 0 {
 		return err
 	}
 	return jsonbody.Unmarshal(r.Body, jsonbody.Small.Elements, &struct{}{})
-}
-
-// noMore returns an error if the request has a parameter that was not read, or a body.
-func noMore(r *api.Request) error {
-	if err := r.Query.Done(); err != nil {
-		return err
-	}
-	return noBody(r)
 }
 
 // readBody decodes the body of a request whose parameters have all been read.

@@ -1,7 +1,6 @@
 package native
 
 import (
-	"cmp"
 	"net/http"
 
 	"github.com/neogan74/konsul/api"
@@ -47,12 +46,8 @@ func (h checkHandlers) routes() []api.Route {
 }
 
 func (h checkHandlers) listOfService(r *api.Request) error {
-	name, err := serviceInPath(r)
-	if err != nil {
-		return err
-	}
-	o, err := readOptions(r)
-	if err := cmp.Or(err, r.Query.Done()); err != nil {
+	name, o := serviceInPath(r), readOptions(r)
+	if err := r.Query.Done(); err != nil {
 		return err
 	}
 	return r.Respond(h.svc.Registry.Reader, registry.InstancesQuery(name, o), nil, func(v *registry.View) error {
@@ -77,12 +72,8 @@ func (h checkHandlers) listOfService(r *api.Request) error {
 }
 
 func (h checkHandlers) listOfNodes(r *api.Request) error {
-	o, err := readOptions(r)
-	if err != nil {
-		return err
-	}
-	node, err := nodeInQuery(r, "")
-	if err := cmp.Or(err, r.Query.Done()); err != nil {
+	o, node := readOptions(r), nodeInQuery(r, "")
+	if err := r.Query.Done(); err != nil {
 		return err
 	}
 	v, err := h.svc.Registry.Open(r.Context(), r.Caller(), o, watch.Filter{Node: node, NodeChecks: node == ""})
@@ -104,10 +95,7 @@ func (h checkHandlers) listOfNodes(r *api.Request) error {
 
 // register registers a check of the caller's agent.
 func (h checkHandlers) register(r *api.Request) error {
-	id, err := checkInPath(r)
-	if err != nil {
-		return err
-	}
+	id := checkInPath(r)
 	var spec wire.CheckSpec
 	if err := readBody(r, jsonbody.Small, &spec); err != nil {
 		return err
@@ -131,10 +119,7 @@ func (h checkHandlers) register(r *api.Request) error {
 }
 
 func (h checkHandlers) deregister(r *api.Request) error {
-	ref, err := h.nodeCheckOf(r)
-	if err != nil {
-		return err
-	}
+	ref := h.nodeCheckOf(r)
 	if err := noMore(r); err != nil {
 		return err
 	}
@@ -144,33 +129,17 @@ func (h checkHandlers) deregister(r *api.Request) error {
 }
 
 // nodeCheckOf returns the check that a request names. Its node is by default the caller's agent.
-func (h checkHandlers) nodeCheckOf(r *api.Request) (ref registry.CheckRef, err error) {
-	ref.ID, err = checkInPath(r)
-	if err == nil {
-		ref.Node, err = nodeInQuery(r, h.svc.Registry.AgentOf(r.Caller()))
-	}
-	return ref, err
+func (h checkHandlers) nodeCheckOf(r *api.Request) registry.CheckRef {
+	return registry.CheckRef{ID: checkInPath(r), Node: nodeInQuery(r, h.svc.Registry.AgentOf(r.Caller()))}
 }
 
 func (h checkHandlers) updateOfNode(r *api.Request) error {
-	ref, err := h.nodeCheckOf(r)
-	if err != nil {
-		return err
-	}
-	return h.update(r, ref)
+	return h.update(r, h.nodeCheckOf(r))
 }
 
-func (h checkHandlers) updateOfInstance(r *api.Request) (err error) {
-	var ref registry.CheckRef
-	ref.Service, ref.Instance, err = instanceOf(r)
-	if err != nil {
-		return err
-	}
-	ref.ID, err = checkInPath(r)
-	if err != nil {
-		return err
-	}
-	return h.update(r, ref)
+func (h checkHandlers) updateOfInstance(r *api.Request) error {
+	name, id := instanceOf(r)
+	return h.update(r, registry.CheckRef{Service: name, Instance: id, ID: checkInPath(r)})
 }
 
 func (h checkHandlers) update(r *api.Request, ref registry.CheckRef) error {

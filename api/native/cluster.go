@@ -1,7 +1,6 @@
 package native
 
 import (
-	"cmp"
 	"net/http"
 	"reflect"
 	"time"
@@ -58,8 +57,8 @@ func (h memberHandlers) peers(r *api.Request) error {
 }
 
 func (h memberHandlers) digest(r *api.Request) error {
-	index, given, err := r.Query.Number("at")
-	if err := cmp.Or(err, r.Query.Done()); err != nil {
+	index, given := r.Query.Number("at")
+	if err := r.Query.Done(); err != nil {
 		return err
 	}
 	var at *uint64

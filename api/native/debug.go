@@ -8,7 +8,6 @@ import (
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/service/admin"
-	"github.com/neogan74/konsul/service/apierror"
 )
 
 // diagnosisHandlers serves the routes below /debug. They work without a leader, and the reads also
@@ -41,10 +40,10 @@ func (h diagnosisHandlers) routes() []api.Route {
 }
 
 func (h diagnosisHandlers) profile(r *api.Request) error {
-	seconds, secondsErr := profileSeconds(r)
-	gc, _, gcErr := r.Query.Number("gc")
-	debug, _, debugErr := r.Query.Number("debug")
-	if err := cmp.Or(secondsErr, gcErr, debugErr, r.Query.Done()); err != nil {
+	seconds := profileSeconds(r)
+	gc, _ := r.Query.Number("gc")
+	debug, _ := r.Query.Number("debug")
+	if err := r.Query.Done(); err != nil {
 		return err
 	}
 	o := admin.ProfileOptions{Name: r.Param("name"), Seconds: seconds, Debug: debug, GC: gc > 0}
@@ -57,13 +56,12 @@ func (h diagnosisHandlers) profile(r *api.Request) error {
 }
 
 // profileSeconds accepts fractions, because a trace of a busy node grows fast.
-func profileSeconds(r *api.Request) (float64, error) {
-	text, _ := r.Query.Text("seconds")
-	seconds, err := strconv.ParseFloat(cmp.Or(text, "0"), 64)
+func profileSeconds(r *api.Request) float64 {
+	seconds, err := strconv.ParseFloat(cmp.Or(r.Query.Text("seconds"), "0"), 64)
 	if err != nil {
-		return 0, apierror.BadRequest("parameter seconds must be a number")
+		r.Query.Refuse("parameter seconds must be a number")
 	}
-	return seconds, nil
+	return seconds
 }
 
 func (h diagnosisHandlers) options(r *api.Request) error {

@@ -1,7 +1,6 @@
 package native
 
 import (
-	"cmp"
 	"context"
 	"math"
 	"net/http"
@@ -37,9 +36,8 @@ func (resolve Resolver) routes(t *tokens.Tokens) []api.Route {
 }
 
 func (resolve Resolver) serve(r *api.Request) error {
-	size, udp, err := r.Query.Number("udp_size")
-	err = cmp.Or(err, r.Query.Done())
-	switch {
+	size, udp := r.Query.Number("udp_size")
+	switch err := r.Query.Done(); {
 	case err != nil:
 		return err
 	case resolve == nil:

@@ -57,12 +57,9 @@ func (h kvHandlers) routes() []api.Route {
 
 // get handles GET /kv/{key}.
 func (h kvHandlers) get(r *api.Request) error {
-	o, err := readOptions(r)
-	if err := cmp.Or(apierror.CheckKey("key", r.Key), err); err != nil {
-		return err
-	}
-	raw, err := r.Query.Flag("raw")
-	if err := cmp.Or(err, r.Query.Done()); err != nil {
+	o := readOptions(r)
+	raw := r.Query.Flag("raw")
+	if err := cmp.Or(apierror.CheckKey("key", r.Key), r.Query.Done()); err != nil {
 		return err
 	}
 	v, err := h.keys.Open(r.Context(), r.Caller(), o, r.Key)
@@ -149,13 +146,13 @@ func appendWriteResponse(r *api.Request, kind kv.OpKind, key []byte, res *kv.OpR
 }
 
 // readLimit reads the parameter limit, which is 1 to most.
-func readLimit(r *api.Request, otherwise, most int) (int, error) {
-	limit, given, err := r.Query.Number("limit")
-	switch {
-	case !given:
-		return otherwise, err
-	case limit < 1 || limit > uint64(most):
-		return 0, apierror.BadRequest("parameter limit must be from 1 to %d", most)
+func readLimit(r *api.Request, otherwise, most int) int {
+	limit, given := r.Query.Number("limit")
+	if !given {
+		return otherwise
 	}
-	return int(limit), nil
+	if limit < 1 || limit > uint64(most) {
+		r.Query.Refuse("parameter limit must be from 1 to %d", most)
+	}
+	return int(limit)
 }

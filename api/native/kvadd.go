@@ -32,20 +32,12 @@ func readAddition(r *api.Request) (a kv.Addition, err error) {
 	if !isEmpty { // a cas or a ttl in it would be ignored
 		return a, apierror.BadRequest("remove the body, and send POST /add?key=KEY&delta=N")
 	}
-	key, _ := r.Query.Text("key")
-	a.Key = []byte(key)
-	if err := apierror.CheckKey("parameter key", a.Key); err != nil {
-		return a, err
-	}
-	delta, _ := r.Query.Text("delta")
-	a.Delta, err = strconv.ParseInt(delta, 10, 64)
+	a.Key = []byte(r.Query.Text("key"))
+	a.Delta, err = strconv.ParseInt(r.Query.Text("delta"), 10, 64)
 	if err != nil {
-		return a, apierror.BadRequest("parameter delta must be a signed 64-bit integer, such as 1 or -5")
+		r.Query.Refuse("parameter delta must be a signed 64-bit integer, such as 1 or -5")
 	}
-	a.CAS.Index, a.CAS.Given, err = r.Query.Number("cas")
-	if err != nil {
-		return a, err
-	}
-	a.TTL, _, err = r.Query.Duration("ttl")
-	return a, cmp.Or(err, r.Query.Done())
+	a.CAS.Index, a.CAS.Given = r.Query.Number("cas")
+	a.TTL, _ = r.Query.Duration("ttl")
+	return a, cmp.Or(apierror.CheckKey("parameter key", a.Key), r.Query.Done())
 }

@@ -105,10 +105,7 @@ func decodeKeys(field string, names []string, encoding string) (all [][]byte, er
 
 // batchGet handles POST /batch/get.
 func (h kvHandlers) batchGet(r *api.Request) error {
-	o, err := readOptions(r)
-	if err != nil {
-		return err
-	}
+	o := readOptions(r)
 	all, err := readKeys(r)
 	if err != nil {
 		return err

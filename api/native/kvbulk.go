@@ -24,10 +24,7 @@ var bulkEndpoints = map[string]api.Endpoint{
 
 // bulk handles POST /bulk.
 func (h kvHandlers) bulk(r *api.Request) error {
-	var o service.ReadOptions
-	if err := readConsistency(r, &o); err != nil {
-		return err
-	}
+	o := readConsistency(r)
 	ops, err := readBulk(r)
 	if err != nil {
 		return err

@@ -1,7 +1,6 @@
 package native
 
 import (
-	"cmp"
 	"net/http"
 
 	"github.com/neogan74/konsul/api"
@@ -11,11 +10,9 @@ import (
 
 // delete handles DELETE /kv/{key}.
 func (h kvHandlers) delete(r *api.Request) error {
-	index, given, err := r.Query.Number("cas")
-	if err := cmp.Or(apierror.CheckKey("key", r.Key), err, r.Query.Done()); err != nil {
-		return err
-	}
-	if err := noBody(r); err != nil {
+	index, given := r.Query.Number("cas")
+	r.Query.Check(apierror.CheckKey("key", r.Key))
+	if err := noMore(r); err != nil {
 		return err
 	}
 	existed, err := h.keys.Delete(r.Context(), r.Caller(), r.Key, kv.CAS{Index: index, Given: given})
@@ -28,9 +25,9 @@ func (h kvHandlers) delete(r *api.Request) error {
 
 // deletePrefix handles DELETE /kv.
 func (h kvHandlers) deletePrefix(r *api.Request) error {
-	dryRun, dryRunErr := r.Query.Flag("dry_run")
+	dryRun := r.Query.Flag("dry_run")
 	prefix, err := readPrefix(r)
-	if err := cmp.Or(dryRunErr, err); err != nil {
+	if err != nil {
 		return err
 	}
 	if dryRun {
@@ -43,12 +40,9 @@ func (h kvHandlers) deletePrefix(r *api.Request) error {
 
 // readPrefix reads the last parameter of a request without a body, which is prefix or all.
 func readPrefix(r *api.Request) ([]byte, error) {
-	prefix, _ := r.Query.Text("prefix")
-	all, err := r.Query.Flag("all")
-	if err := cmp.Or(err, r.Query.Done()); err != nil {
-		return nil, err
-	}
-	switch err := noBody(r); {
+	prefix := r.Query.Text("prefix")
+	all := r.Query.Flag("all")
+	switch err := noMore(r); {
 	case err != nil:
 		return nil, err
 	case all && prefix != "":

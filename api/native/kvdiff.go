@@ -9,7 +9,6 @@ import (
 	"github.com/neogan74/konsul/api/jsonbody"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/jsonwire"
-	"github.com/neogan74/konsul/service"
 	"github.com/neogan74/konsul/service/apierror"
 	"github.com/neogan74/konsul/service/kv"
 )
@@ -18,18 +17,18 @@ var applyLimits = jsonbody.Limits{Subject: "request", Bytes: wire.MaxApplyBytes,
 
 // diff handles GET /diff.
 func (h kvHandlers) diff(r *api.Request) error {
-	var read service.ReadOptions
-	errRead := readConsistency(r, &read)
-	prefix, _ := r.Query.Text("prefix")
-	after, _ := r.Query.Text("after")
-	from, errFrom := r.Query.Point("from")
-	to, errTo := r.Query.Point("to")
-	limit, errLimit := readLimit(r, 1000, 10_000)
-	values, errValues := r.Query.Flag("values")
-	if err := cmp.Or(errRead, errFrom, errTo, errLimit, errValues, r.Query.Done()); err != nil {
+	read := readConsistency(r)
+	o := kv.DiffOptions{
+		Prefix: []byte(r.Query.Text("prefix")),
+		After:  fromCursor(r.Query.Text("after")),
+		From:   r.Query.Point("from"),
+		To:     r.Query.Point("to"),
+		Limit:  readLimit(r, 1000, 10_000),
+	}
+	values := r.Query.Flag("values")
+	if err := r.Query.Done(); err != nil {
 		return err
 	}
-	o := kv.DiffOptions{Prefix: []byte(prefix), After: fromCursor(after), From: from, To: to, Limit: limit}
 	out := beginDifferences(r, values, values)
 	page, err := h.keys.Diff(r.Context(), r.Caller(), read, o, out.push)
 	if err != nil {
@@ -76,34 +75,30 @@ func endDifferences(r *api.Request, result any) error {
 	return r.End()
 }
 
-func readApplyMode(r *api.Request) (kv.ApplyMode, error) {
-	from, errFrom := r.Query.Point("from")
-	prune, errPrune := r.Query.Flag("prune")
-	partial, errPartial := r.Query.Flag("partial")
-	dryRun, errDryRun := r.Query.Flag("dry_run")
-	mode := kv.ApplyMode{From: from, Prune: prune, Partial: partial, DryRun: dryRun}
-	return mode, cmp.Or(errFrom, errPrune, errPartial, errDryRun)
+func readApplyMode(r *api.Request) kv.ApplyMode {
+	return kv.ApplyMode{
+		From:    r.Query.Point("from"),
+		Prune:   r.Query.Flag("prune"),
+		Partial: r.Query.Flag("partial"),
+		DryRun:  r.Query.Flag("dry_run"),
+	}
 }
 
 func readApply(r *api.Request) (kv.ApplyOptions, error) {
-	prefix, _ := r.Query.Text("prefix")
-	mode, errMode := readApplyMode(r)
-	after, _ := r.Query.Text("keys_after")
-	until, _ := r.Query.Text("keys_until")
-	change, _, errChange := r.Query.Number("change")
-	more, errMore := r.Query.Flag("more")
 	o := kv.ApplyOptions{
-		Prefix: []byte(prefix), Items: map[string][]byte{}, ApplyMode: mode,
-		After: []byte(after), Until: []byte(until), Change: change, More: more,
+		Prefix:    []byte(r.Query.Text("prefix")),
+		ApplyMode: readApplyMode(r),
+		After:     []byte(r.Query.Text("keys_after")),
+		Until:     []byte(r.Query.Text("keys_until")),
+		More:      r.Query.Flag("more"),
+		Items:     map[string][]byte{},
+		TTLs:      map[string]time.Duration{},
 	}
-	if err := cmp.Or(errMode, errChange, errMore); err != nil {
-		return o, err
-	}
+	o.Change, _ = r.Query.Number("change")
 	var in wire.ApplyItems[batchItem]
 	if err := readBody(r, applyLimits, &in); err != nil {
 		return o, err
 	}
-	o.TTLs = map[string]time.Duration{}
 	if in.Flags != nil {
 		o.Flags = map[string]uint64{}
 	}

@@ -6,18 +6,13 @@ import (
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/jsonwire"
-	"github.com/neogan74/konsul/service/apierror"
 	"github.com/neogan74/konsul/service/kv"
 )
 
 // changes handles GET /changes.
 func (h kvHandlers) changes(r *api.Request) error {
-	read, err := readOptions(r)
-	if err != nil {
-		return err
-	}
-	o, err := logOptions(r)
-	if err != nil {
+	read, o := readOptions(r), logOptions(r)
+	if err := r.Query.Done(); err != nil {
 		return err
 	}
 	log, err := h.keys.Log(r.Context(), r.Caller(), read, o)
@@ -61,27 +56,26 @@ type logEnd struct {
 	Next        string             `json:"next,omitzero"`
 }
 
-func logOptions(r *api.Request) (kv.LogOptions, error) {
-	prefix, hasPrefix := r.Query.Text("prefix")
-	key, hasKey := r.Query.Text("key")
-	author, _ := r.Query.Text("author")
-	after, _ := r.Query.Text("after")
-	since, sinceErr := r.Query.Point("since")
-	change, _, changeErr := r.Query.Number("change")
-	group, groupErr := r.Query.Flag("group")
-	condense, condenseErr := r.Query.Flag("condense")
-	limit, limitErr := readLimit(r, kv.DefaultLogLimit, kv.MaxLogLimit)
+func logOptions(r *api.Request) kv.LogOptions {
+	prefix, hasPrefix := r.Query.Lookup("prefix")
+	key, hasKey := r.Query.Lookup("key")
 	if hasKey && hasPrefix {
-		return kv.LogOptions{}, apierror.BadRequest("key and prefix exclude each other")
+		r.Query.Refuse("key and prefix exclude each other")
 	}
 	o := kv.LogOptions{
-		Prefix: []byte(cmp.Or(key, prefix)), Exact: hasKey, Author: author,
-		Since: since, After: after, Limit: limit, HideNoise: condense, Change: change,
+		Prefix:    []byte(cmp.Or(key, prefix)),
+		Exact:     hasKey,
+		Author:    r.Query.Text("author"),
+		Since:     r.Query.Point("since"),
+		After:     r.Query.Text("after"),
+		Limit:     readLimit(r, kv.DefaultLogLimit, kv.MaxLogLimit),
+		HideNoise: r.Query.Flag("condense"),
 	}
-	if group || condense {
+	o.Change, _ = r.Query.Number("change")
+	if r.Query.Flag("group") || o.HideNoise {
 		o.PerIndex = kv.KeysPerChange
 	}
-	return o, cmp.Or(sinceErr, changeErr, groupErr, condenseErr, limitErr, r.Query.Done())
+	return o
 }
 
 // logEntry is an element of the response to GET /changes.

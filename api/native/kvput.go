@@ -24,7 +24,11 @@ const envelopeHint = `with Content-Type: application/json the body is {"value":"
 // put handles PUT and POST /kv/{key}.
 func (h kvHandlers) put(r *api.Request) error {
 	p := put{Put: kv.Put{Key: r.Key, Kind: kv.OpSet}}
-	if err := cmp.Or(apierror.CheckKey("key", r.Key), p.readLock(r), p.readQuery(r)); err != nil {
+	p.readLock(&r.Query)
+	p.CAS.Index, p.CAS.Given = r.Query.Number("cas")
+	p.Flags, p.hasFlags = r.Query.Number("flags")
+	p.TTL, p.hasTTL = r.Query.Duration("ttl")
+	if err := cmp.Or(apierror.CheckKey("key", r.Key), r.Query.Done()); err != nil {
 		return err
 	}
 	if err := p.readBody(r); err != nil {
@@ -48,48 +52,26 @@ type put struct {
 }
 
 // readLock makes the put an acquisition or a release, if the query says so.
-func (p *put) readLock(r *api.Request) error {
-	acquire, acquires := r.Query.Text("acquire")
-	release, releases := r.Query.Text("release")
-	keepValue, err := r.Query.Flag("keep_value")
+func (p *put) readLock(q *api.Query) {
+	acquire, acquires := q.Lookup("acquire")
+	release, releases := q.Lookup("release")
+	p.KeepValue = q.Flag("keep_value")
 	switch {
-	case err != nil:
-		return err
-	case keepValue && !acquires:
-		return apierror.BadRequest("parameter keep_value needs acquire and wait")
+	case p.KeepValue && !acquires:
+		q.Refuse("parameter keep_value needs acquire and wait")
 	case acquires && releases:
-		return apierror.BadRequest("parameters acquire and release exclude each other")
+		q.Refuse("parameters acquire and release exclude each other")
 	case acquires:
 		p.Kind = kv.OpAcquire
 		p.Session = acquire
-		p.KeepValue = keepValue
-		return cmp.Or(apierror.CheckName("the session id in parameter acquire", acquire), p.readWait(r))
+		q.Check(apierror.CheckName("the session id in parameter acquire", acquire))
+		p.Wait, p.Queued = q.Duration("wait")
+		p.Wait = min(p.Wait, maxWait)
 	case releases:
 		p.Kind = kv.OpRelease
 		p.Session = release
-		return apierror.CheckName("the session id in parameter release", release)
+		q.Check(apierror.CheckName("the session id in parameter release", release))
 	}
-	return nil
-}
-
-// readWait reads the parameter that only an acquisition has.
-func (p *put) readWait(r *api.Request) (err error) {
-	p.Wait, p.Queued, err = r.Query.Duration("wait")
-	p.Wait = min(p.Wait, maxWait)
-	return err
-}
-
-func (p *put) readQuery(r *api.Request) (err error) {
-	p.CAS.Index, p.CAS.Given, err = r.Query.Number("cas")
-	if err != nil {
-		return err
-	}
-	p.Flags, p.hasFlags, err = r.Query.Number("flags")
-	if err != nil {
-		return err
-	}
-	p.TTL, p.hasTTL, err = r.Query.Duration("ttl")
-	return cmp.Or(err, r.Query.Done())
 }
 
 // readBody reads the value itself, or the envelope {"value":...}. curl -d sends both with the

@@ -1,25 +1,16 @@
 package native
 
 import (
-	"cmp"
-
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/jsonbody"
 	"github.com/neogan74/konsul/client/wire"
-	"github.com/neogan74/konsul/service/apierror"
 	"github.com/neogan74/konsul/service/kv"
 )
 
 // undo handles POST /undo.
 func (h kvHandlers) undo(r *api.Request) error {
-	index, _, errIndex := r.Query.Number("index")
-	partial, errPartial := r.Query.Flag("partial")
-	dryRun, errDryRun := r.Query.Flag("dry_run")
-	merge, errMerge := readMerge(r)
-	o := kv.UndoOptions{Index: index, Partial: partial, DryRun: dryRun, Merge: merge}
-	if err := cmp.Or(errIndex, errPartial, errDryRun, errMerge); err != nil {
-		return err
-	}
+	o := kv.UndoOptions{Partial: r.Query.Flag("partial"), DryRun: r.Query.Flag("dry_run"), Merge: readMerge(r)}
+	o.Index, _ = r.Query.Number("index")
 	var in wire.BatchKeys
 	err := readOptionalBody(r, txnLimits, &in)
 	if err == nil && in.Keys != nil { // an empty list is an error, and does not select all keys
@@ -28,11 +19,11 @@ func (h kvHandlers) undo(r *api.Request) error {
 	if err != nil {
 		return err
 	}
-	if merge != nil && dryRun {
+	if o.Merge != nil && o.DryRun {
 		return h.previewMerge(r, o)
 	}
 	res, err := h.keys.Undo(r.Context(), r.Caller(), o)
-	return respondRolledBack(r, dryRun, res, err)
+	return respondRolledBack(r, o.DryRun, res, err)
 }
 
 // respondRolledBack responds to an undo or a rollback.
@@ -44,19 +35,16 @@ func respondRolledBack(r *api.Request, dryRun bool, res wire.RolledBack, err err
 }
 
 // readMerge returns the merge that an undo asks for; nil if there is none.
-func readMerge(r *api.Request) (*kv.MergeOptions, error) {
-	merge, errMerge := r.Query.Flag("merge")
-	at, _, errAt := r.Query.Number("merge_at")
-	noVerify, errNoVerify := r.Query.Flag("no_verify")
-	switch err := cmp.Or(errMerge, errAt, errNoVerify); {
-	case err != nil:
-		return nil, err
-	case merge:
-		return &kv.MergeOptions{At: at, NoVerify: noVerify}, nil
-	case at != 0 || noVerify:
-		return nil, apierror.BadRequest("merge_at and no_verify need merge=true")
+func readMerge(r *api.Request) *kv.MergeOptions {
+	at, _ := r.Query.Number("merge_at")
+	noVerify := r.Query.Flag("no_verify")
+	if r.Query.Flag("merge") {
+		return &kv.MergeOptions{At: at, NoVerify: noVerify}
 	}
-	return nil, nil
+	if at != 0 || noVerify {
+		r.Query.Refuse("merge_at and no_verify need merge=true")
+	}
+	return nil
 }
 
 // previewMerge responds to the dry run of a merge. It streams the values, which may be large.
@@ -72,21 +60,10 @@ func (h kvHandlers) previewMerge(r *api.Request, o kv.UndoOptions) error {
 }
 
 // rollback handles POST /rollback.
-func (h kvHandlers) rollback(r *api.Request) (err error) {
-	var o kv.RollbackOptions
-	o.DryRun, err = r.Query.Flag("dry_run")
-	if err != nil {
-		return err
-	}
-	if from, _ := r.Query.Text("from"); from != "0" { // 0 is the newest index
-		o.From, err = r.Query.Point("from")
-		if err != nil {
-			return err
-		}
-	}
-	o.To, err = r.Query.Point("to")
-	if err != nil {
-		return err
+func (h kvHandlers) rollback(r *api.Request) error {
+	o := kv.RollbackOptions{DryRun: r.Query.Flag("dry_run"), To: r.Query.Point("to")}
+	if r.Query.Text("from") != "0" { // 0 is the newest index
+		o.From = r.Query.Point("from")
 	}
 	name, isPrefix, err := readKeyOrPrefix(r)
 	switch {

@@ -5,33 +5,39 @@ import (
 	"github.com/neogan74/konsul/service/apierror"
 )
 
+// These functions leave the error for an invalid name to Query.Done.
+
 // pathName returns a parameter of the path that must be a name. subject is for errors.
-func pathName(r *api.Request, param, subject string) (string, error) {
+func pathName(r *api.Request, param, subject string) string {
 	name := r.Param(param)
-	return name, apierror.CheckName(subject, name)
+	r.Query.Check(apierror.CheckName(subject, name))
+	return name
 }
 
-func checkInPath(r *api.Request) (string, error) {
+func checkInPath(r *api.Request) string {
 	id := r.Param("check")
-	return id, apierror.CheckID("check id", id)
+	r.Query.Check(apierror.CheckID("check id", id))
+	return id
 }
 
-func serviceInPath(r *api.Request) (string, error) { return pathName(r, "name", "service name") }
+func serviceInPath(r *api.Request) string { return pathName(r, "name", "service name") }
 
 // nodeInQuery returns the parameter node; otherwise is its default.
-func nodeInQuery(r *api.Request, otherwise string) (string, error) {
-	name, given := r.Query.Text("node")
+func nodeInQuery(r *api.Request, otherwise string) string {
+	name, given := r.Query.Lookup("node")
 	if !given {
-		return otherwise, nil
+		return otherwise
 	}
-	return name, apierror.CheckName("parameter node", name)
+	r.Query.Check(apierror.CheckName("parameter node", name))
+	return name
 }
 
 // instanceInQuery returns the parameter id; otherwise is its default.
-func instanceInQuery(r *api.Request, otherwise string) (string, error) {
-	id, given := r.Query.Text("id")
+func instanceInQuery(r *api.Request, otherwise string) string {
+	id, given := r.Query.Lookup("id")
 	if !given {
-		return otherwise, nil
+		return otherwise
 	}
-	return id, apierror.CheckID("parameter id", id)
+	r.Query.Check(apierror.CheckID("parameter id", id))
+	return id
 }

@@ -42,7 +42,7 @@ func Frontend(svc *service.Service, cfg Config) api.Frontend {
 	routes := slices.Concat(
 		kvHandlers{svc.KV}.routes(),
 		newWatches(svc, cfg.Keepalive).routes(),
-		document.Routes(svc, readOptions),
+		document.Routes(svc, readWithoutWait),
 		serviceHandlers{svc.Registry}.routes(),
 		checkHandlers{svc}.routes(),
 		sessionHandlers{svc}.routes(),

@@ -1,7 +1,6 @@
 package native
 
 import (
-	"cmp"
 	"net/http"
 
 	"github.com/neogan74/konsul/api"
@@ -40,10 +39,7 @@ var registrationLimits = jsonbody.Limits{
 }
 
 func (h serviceHandlers) register(r *api.Request) error {
-	name, err := serviceInPath(r)
-	if err != nil {
-		return err
-	}
+	name := serviceInPath(r)
 	var reg wire.Registration
 	if err := readBody(r, registrationLimits, &reg); err != nil {
 		return err
@@ -60,10 +56,7 @@ func (h serviceHandlers) register(r *api.Request) error {
 }
 
 func (h serviceHandlers) heartbeat(r *api.Request) error {
-	name, id, err := instanceOf(r)
-	if err != nil {
-		return err
-	}
+	name, id := instanceOf(r)
 	if err := noMore(r); err != nil {
 		return err
 	}
@@ -74,21 +67,17 @@ func (h serviceHandlers) heartbeat(r *api.Request) error {
 
 // instanceOf returns the service and the instance of a request. By default the instance has the
 // service's name.
-func instanceOf(r *api.Request) (name, id string, err error) {
-	name, err = serviceInPath(r)
-	if err != nil {
-		return "", "", err
-	}
-	id, err = instanceInQuery(r, name)
-	return name, id, err
+func instanceOf(r *api.Request) (name, id string) {
+	name = serviceInPath(r)
+	return name, instanceInQuery(r, name)
 }
 
 // deregister removes one instance, or with the parameter all every instance.
 func (h serviceHandlers) deregister(r *api.Request) error {
-	name, nameErr := serviceInPath(r)
-	id, idErr := instanceInQuery(r, "")
-	all, err := r.Query.Flag("all")
-	if err := cmp.Or(nameErr, idErr, err, noMore(r)); err != nil {
+	name, id := serviceInPath(r), instanceInQuery(r, "")
+	all := r.Query.Flag("all")
+	err := noMore(r)
+	if err != nil {
 		return err
 	}
 	out := wire.Deregistered{Message: "service deregistered", Name: name, ID: id}

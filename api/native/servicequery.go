@@ -1,7 +1,6 @@
 package native
 
 import (
-	"cmp"
 	"iter"
 	"slices"
 	"strings"
@@ -11,34 +10,26 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/record"
 	registrystate "github.com/neogan74/konsul/internal/registry"
 	"github.com/neogan74/konsul/service"
-	"github.com/neogan74/konsul/service/apierror"
 	"github.com/neogan74/konsul/service/convert"
 	"github.com/neogan74/konsul/service/registry"
 )
 
 // readSelection reads the parameters of a read of instances. They must be the last ones to be read.
 func readSelection(r *api.Request) (o service.ReadOptions, s registry.Selection, err error) {
-	o, err = readOptions(r)
-	if err != nil {
-		return o, s, err
-	}
+	o = readOptions(r)
 	s.Tags = r.Query.Texts("tag")
 	s.Meta = r.Query.Texts("meta")
 	if slices.ContainsFunc(s.Meta, func(m string) bool { return !strings.Contains(m, ":") }) {
-		return o, s, apierror.BadRequest("parameter meta must be key:value")
+		r.Query.Refuse("parameter meta must be key:value")
 	}
-	healthy, err := r.Query.Flag("healthy")
-	if healthy {
+	if r.Query.Flag("healthy") {
 		s.Worst = record.Status_WARNING
 	}
-	return o, s, cmp.Or(err, r.Query.Done())
+	return o, s, r.Query.Done()
 }
 
 func (h serviceHandlers) get(r *api.Request) error {
-	name, err := serviceInPath(r)
-	if err != nil {
-		return err
-	}
+	name := serviceInPath(r)
 	o, selection, err := readSelection(r)
 	if err != nil {
 		return err
@@ -83,10 +74,7 @@ func appendService(r *api.Request, name string, instances iter.Seq[registrystate
 }
 
 func (h serviceHandlers) list(r *api.Request) error {
-	detail, err := r.Query.Flag("detail")
-	if err != nil {
-		return err
-	}
+	detail := r.Query.Flag("detail")
 	o, selection, err := readSelection(r)
 	if err != nil {
 		return err

@@ -1,7 +1,6 @@
 package native
 
 import (
-	"cmp"
 	"net/http"
 	"time"
 
@@ -32,7 +31,7 @@ func (h sessionHandlers) routes() []api.Route {
 	}
 }
 
-func sessionInPath(r *api.Request) (string, error) { return pathName(r, "session", "session id") }
+func sessionInPath(r *api.Request) string { return pathName(r, "session", "session id") }
 
 func (h sessionHandlers) create(r *api.Request) error {
 	spec, err := readSessionSpec(r)
@@ -70,10 +69,7 @@ func readSessionSpec(r *api.Request) (registry.SessionSpec, error) {
 }
 
 func (h sessionHandlers) renew(r *api.Request) error {
-	id, err := sessionInPath(r)
-	if err != nil {
-		return err
-	}
+	id := sessionInPath(r)
 	if err := noMore(r); err != nil {
 		return err
 	}
@@ -82,10 +78,7 @@ func (h sessionHandlers) renew(r *api.Request) error {
 }
 
 func (h sessionHandlers) destroy(r *api.Request) error {
-	id, err := sessionInPath(r)
-	if err != nil {
-		return err
-	}
+	id := sessionInPath(r)
 	if err := noMore(r); err != nil {
 		return err
 	}
@@ -105,10 +98,10 @@ func (h sessionHandlers) endLockDelays(r *api.Request) error {
 // readKeyOrPrefix reads a request without a body that has one of the parameters key, prefix and
 // all. all is the empty prefix.
 func readKeyOrPrefix(r *api.Request) (name []byte, isPrefix bool, err error) {
-	key, hasKey := r.Query.Text("key")
-	prefix, hasPrefix := r.Query.Text("prefix")
-	all, err := r.Query.Flag("all")
-	if err := cmp.Or(err, noMore(r)); err != nil {
+	key, hasKey := r.Query.Lookup("key")
+	prefix, hasPrefix := r.Query.Lookup("prefix")
+	all := r.Query.Flag("all")
+	if err := noMore(r); err != nil {
 		return nil, false, err
 	}
 	switch {
@@ -123,10 +116,7 @@ func readKeyOrPrefix(r *api.Request) (name []byte, isPrefix bool, err error) {
 }
 
 func (h sessionHandlers) get(r *api.Request) error {
-	id, err := sessionInPath(r)
-	if err != nil {
-		return err
-	}
+	id := sessionInPath(r)
 	v, err := h.view(r)
 	if err != nil {
 		return err
@@ -155,12 +145,9 @@ func (h sessionHandlers) list(r *api.Request) error {
 // view opens the version to read sessions from. These reads cannot block; clients can watch the
 // keys of a session.
 func (h sessionHandlers) view(r *api.Request) (service.View, error) {
-	o, err := readOptions(r)
-	if err := cmp.Or(err, r.Query.Done()); err != nil {
+	o := readWithoutWait(r)
+	if err := r.Query.Done(); err != nil {
 		return nil, err
-	}
-	if o.Wait > 0 {
-		return nil, apierror.BadRequest("remove the parameter index: this request cannot wait for a change")
 	}
 	v, _, err := h.svc.Read(r.Context(), r.Caller(), o)
 	return v, err

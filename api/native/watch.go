@@ -1,7 +1,6 @@
 package native
 
 import (
-	"cmp"
 	"net/http"
 	"strconv"
 	"time"
@@ -36,28 +35,15 @@ func (h watchHandlers) routes() []api.Route {
 }
 
 func (h watchHandlers) watch(r *api.Request) error {
-	o, err := readWatchSubject(r)
-	if err != nil {
-		return err
-	}
-	state, err := r.Query.Flag("state")
-	if err != nil {
-		return err
-	}
-	if state {
-		o.State, err = readWatchState(r, o.Subject)
+	o := readWatchSubject(r)
+	if r.Query.Flag("state") {
+		o.State = readWatchState(r, o.Subject)
 	} else {
-		o.From, o.Resume, err = readWatchStart(r)
+		o.From, o.Resume = readWatchStart(r)
 	}
-	if err != nil {
-		return err
-	}
-	wait, ends, err := r.Query.Duration("wait")
-	if err != nil {
-		return err
-	}
-	prev, err := r.Query.Flag("prev")
-	if err := cmp.Or(err, r.Query.Done()); err != nil {
+	wait, ends := r.Query.Duration("wait")
+	stream := sse.Options{Prev: r.Query.Flag("prev")}
+	if err := r.Query.Done(); err != nil {
 		return err
 	}
 	w, err := h.svc.Watches.Start(r.Context(), r.Caller(), o)
@@ -65,7 +51,6 @@ func (h watchHandlers) watch(r *api.Request) error {
 		return err
 	}
 	defer w.Close()
-	stream := sse.Options{Prev: prev}
 	if ends { // for clients that return only a complete response, as most generated ones do
 		stream.End = time.Now().Add(wait)
 	}
@@ -74,72 +59,63 @@ func (h watchHandlers) watch(r *api.Request) error {
 }
 
 // readWatchStart returns the state after which a watch starts, if the request names one.
-func readWatchStart(r *api.Request) (from wire.Point, given bool, err error) {
-	text, given := r.Query.Text("from")
+func readWatchStart(r *api.Request) (from wire.Point, given bool) {
+	text, given := r.Query.Lookup("from")
 	if text != "0" { // index 0 cannot be read, but a watch can start after it
-		from, err = r.Query.Point("from")
+		from = r.Query.Point("from")
 	}
 	id := r.HTTP().Header.Get("Last-Event-ID")
-	if err != nil || id == "" {
-		return from, given, err
+	if id == "" {
+		return from, given
 	}
 	// The header takes precedence, because a browser reconnects with the original URL.
 	index, err := strconv.ParseUint(id, 10, 64)
 	if err != nil {
-		return from, false, apierror.BadRequest("Last-Event-ID must be an index")
+		r.Query.Refuse("Last-Event-ID must be an index")
 	}
-	return wire.Point{Index: index}, true, nil
+	return wire.Point{Index: index}, true
 }
 
 // readWatchState returns the options of a watch that begins with the keys of its prefix.
-func readWatchState(r *api.Request, subject watches.Subject) (*watches.StateOptions, error) {
+func readWatchState(r *api.Request, subject watches.Subject) *watches.StateOptions {
 	if subject != watches.Prefix {
-		return nil, apierror.BadRequest("parameter state needs prefix: follow a key or a service with blocking reads")
+		r.Query.Refuse("parameter state needs prefix: follow a key or a service with blocking reads")
 	}
-	if _, given := r.Query.Text("from"); given {
-		return nil, apierror.BadRequest("parameters state and from exclude each other: " +
-			"resume with the header Last-Event-ID")
+	if _, given := r.Query.Lookup("from"); given {
+		r.Query.Refuse("parameters state and from exclude each other: resume with the header Last-Event-ID")
 	}
-	var read service.ReadOptions
-	err := readConsistency(r, &read)
+	read := readConsistency(r)
 	lastID := r.HTTP().Header.Get("Last-Event-ID")
-	return &watches.StateOptions{LastID: lastID, Stale: read.Stale, MaxStale: read.MaxStale}, err
+	return &watches.StateOptions{LastID: lastID, Stale: read.Stale, MaxStale: read.MaxStale}
 }
 
 // isEventSource reports whether a request is that of an EventSource for a watch with a state.
 func isEventSource(r *api.Request) bool {
-	if r.HTTP().URL.Path != "/watch" || r.HTTP().Header.Get("Accept") != api.Events[0] {
-		return false
-	}
-	state, _ := r.Query.Flag("state")
-	return state
+	return r.HTTP().URL.Path == "/watch" && r.HTTP().Header.Get("Accept") == api.Events[0] && r.Query.Flag("state")
 }
 
-func readWatchSubject(r *api.Request) (o watches.Options, err error) {
+func readWatchSubject(r *api.Request) (o watches.Options) {
 	given := 0
 	for param, subject := range map[string]watches.Subject{
 		"key": watches.Key, "prefix": watches.Prefix, "service": watches.Service,
 	} {
-		if name, ok := r.Query.Text(param); ok {
+		if name, ok := r.Query.Lookup(param); ok {
 			o.Subject = subject
 			o.Name = name
 			given++
 		}
 	}
-	all, err := r.Query.Flag("services")
-	if all {
+	if r.Query.Flag("services") {
 		o.Subject = watches.Services
 		given++
 	}
 	switch {
-	case err != nil:
-		return o, err
 	case given != 1:
-		return o, apierror.BadRequest("exactly one of the parameters key, prefix, service and services is required")
+		r.Query.Refuse("exactly one of the parameters key, prefix, service and services is required")
 	case o.Subject == watches.Service:
-		return o, apierror.CheckName("parameter service", o.Name)
+		r.Query.Check(apierror.CheckName("parameter service", o.Name))
 	}
-	return o, nil
+	return o
 }
 
 // appendServiceEvent appends the instance of an event.

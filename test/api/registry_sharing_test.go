@@ -38,7 +38,7 @@ func TestEqualBlockingQueriesShareTheirResponse(t *testing.T) {
 		var encodings, padding atomic.Int64
 		var reader *registry.Reader
 		list := func(r *api.Request) error {
-			after, _, _ := r.Query.Number("index")
+			after, _ := r.Query.Number("index")
 			q := registry.ListQuery(service.ReadOptions{After: after, Wait: time.Minute}, registry.Selection{}, false)
 			return r.Respond(reader, q, nil, func(v *registry.View) error {
 				encodings.Add(1)

@@ -30,12 +30,12 @@ const (
 
 type handlers struct {
 	svc         *service.Service
-	readOptions func(*api.Request) (service.ReadOptions, error)
+	readOptions func(*api.Request) service.ReadOptions
 }
 
-// Routes returns the routes for the native frontend. readOptions parses the parameters that all of
-// its reads share.
-func Routes(svc *service.Service, readOptions func(*api.Request) (service.ReadOptions, error)) []api.Route {
+// Routes returns the routes for the native frontend. readOptions parses the parameters of a
+// read that cannot block.
+func Routes(svc *service.Service, readOptions func(*api.Request) service.ReadOptions) []api.Route {
 	h := handlers{svc, readOptions}
 	return []api.Route{
 		{

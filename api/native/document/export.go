@@ -11,20 +11,13 @@ import (
 	"github.com/neogan74/konsul/api/jsonbody"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/persistence/record"
-	"github.com/neogan74/konsul/service/apierror"
 	"github.com/neogan74/konsul/service/transfer"
 )
 
 // exportData handles GET /export.
 func (h handlers) exportData(r *api.Request) error {
-	o, err := h.readOptions(r)
-	if err != nil {
-		return err
-	}
-	if o.Wait > 0 {
-		return apierror.BadRequest("remove the parameter index: this request cannot wait for a change")
-	}
-	prefix, _ := r.Query.Text("prefix")
+	o := h.readOptions(r)
+	prefix := r.Query.Text("prefix")
 	if err := r.Query.Done(); err != nil {
 		return err
 	}

@@ -1,6 +1,7 @@
 package document
 
 import (
+	"cmp"
 	"context"
 	"encoding/json/jsontext"
 	"errors"
@@ -22,17 +23,9 @@ const maxElements = 4096
 
 // importData handles POST /import.
 func (h handlers) importData(r *api.Request) error {
-	o, err := importOptions(&r.Query)
-	if err != nil {
+	o := importOptions(r)
+	if err := cmp.Or(r.Query.Done(), jsonbody.CheckType(r), r.CheckEncoding()); err != nil {
 		return err
-	}
-	header := r.HTTP().Header
-	o.Brief = header.Get("Prefer") == "return=minimal" // an earlier release would refuse a parameter
-	if t := header.Get("Content-Type"); !jsonbody.IsJSON(t) && !jsonbody.IsUnspecified(t) {
-		return api.Unsupported("content type %q is not supported: send application/json", t)
-	}
-	if enc := header.Get("Content-Encoding"); enc != "" && enc != "identity" {
-		return api.Unsupported("content encoding %q is not supported", enc)
 	}
 	parse := func(ctx context.Context, im *transfer.Importer) error {
 		d, err := newDecoder(r.LongBody(ctx))
@@ -60,27 +53,20 @@ func (h handlers) importData(r *api.Request) error {
 	return jsonbody.Send(r, http.StatusOK, out)
 }
 
-func importOptions(q *api.Query) (o transfer.ImportOptions, err error) {
-	o.DryRun, err = q.Flag("dry_run")
-	if err != nil {
-		return o, err
-	}
-	o.Partial, err = q.Flag("partial")
-	if err != nil {
-		return o, err
-	}
-	o.From, err = q.Point("from")
-	if err != nil {
-		return o, err
-	}
-	conflict, given := q.Text("on_conflict")
+func importOptions(r *api.Request) transfer.ImportOptions {
+	conflict, given := r.Query.Lookup("on_conflict")
 	if !given {
 		conflict = string(wire.Overwrite)
 	}
-	prefix, _ := q.Text("prefix")
-	o.OnConflict = wire.Conflict(conflict)
-	o.Prefix = []byte(prefix)
-	return o, q.Done()
+	return transfer.ImportOptions{
+		DryRun:     r.Query.Flag("dry_run"),
+		Partial:    r.Query.Flag("partial"),
+		From:       r.Query.Point("from"),
+		Prefix:     []byte(r.Query.Text("prefix")),
+		OnConflict: wire.Conflict(conflict),
+		// An earlier release would refuse a parameter.
+		Brief: r.HTTP().Header.Get("Prefer") == "return=minimal",
+	}
 }
 
 // parser passes the records of a document to an import.
