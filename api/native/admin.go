@@ -17,10 +17,10 @@ type engineHandlers struct{ admin *admin.Admin }
 func (h engineHandlers) routes() []api.Route {
 	write := permission.On(acl.Cluster, acl.Write)
 	return []api.Route{
-		{Method: http.MethodPost, Pattern: "/admin/config", Serve: h.configure, Permission: write},
+		{Method: http.MethodPost, Pattern: "/admin/config", Serve: withBody(h.configure), Permission: write},
 		{Method: http.MethodPost, Pattern: "/admin/sync", Serve: h.sync, Permission: write},
 		{Method: http.MethodPost, Pattern: "/admin/gc", Serve: h.collectGarbage, Permission: write},
-		{Method: http.MethodPost, Pattern: "/admin/compact", Serve: h.compact, Permission: write},
+		{Method: http.MethodPost, Pattern: "/admin/compact", Serve: withBody(h.compact), Permission: write},
 	}
 }
 
@@ -32,11 +32,7 @@ func (h engineHandlers) collectGarbage(r *api.Request) error {
 	return respondCompacted(r, res, err)
 }
 
-func (h engineHandlers) compact(r *api.Request) error {
-	var in wire.CompactRequest
-	if err := readAdmin(r, &in); err != nil {
-		return err
-	}
+func (h engineHandlers) compact(r *api.Request, in wire.CompactRequest) error {
 	res, err := h.admin.Compact(r.Context(), r.Caller(), in)
 	return respondCompacted(r, res, err)
 }
@@ -49,11 +45,7 @@ func respondCompacted(r *api.Request, res wire.CompactResult, err error) error {
 	return respond(r, res, err)
 }
 
-func (h engineHandlers) configure(r *api.Request) error {
-	var in wire.ConfigRequest
-	if err := readAdmin(r, &in); err != nil {
-		return err
-	}
+func (h engineHandlers) configure(r *api.Request, in wire.ConfigRequest) error {
 	res, err := h.admin.Configure(r.Caller(), in)
 	return respond(r, res, err)
 }

@@ -23,10 +23,17 @@ type backupHandlers struct{ backups *backups.Backups }
 func (h backupHandlers) routes() []api.Route {
 	read, write := permission.On(acl.Data, acl.Read), permission.On(acl.Data, acl.Write)
 	return []api.Route{
-		{Method: http.MethodPost, Pattern: "/backup", Serve: h.save, Permission: write, Backup: true, Local: true},
-		{Method: http.MethodGet, Pattern: "/backups", Serve: h.list, Permission: read, Local: true},
-		{Method: http.MethodPost, Pattern: "/restore", Serve: h.restore, Permission: write},
-		{Method: http.MethodGet, Pattern: "/restore", Serve: h.progress, Permission: read, Local: true},
+		{
+			Method:     http.MethodPost,
+			Pattern:    "/backup",
+			Serve:      withBody(h.save),
+			Permission: write,
+			Backup:     true,
+			Local:      true,
+		},
+		{Method: http.MethodGet, Pattern: "/backups", Serve: noParams(h.list), Permission: read, Local: true},
+		{Method: http.MethodPost, Pattern: "/restore", Serve: withBody(h.restore), Permission: write},
+		{Method: http.MethodGet, Pattern: "/restore", Serve: noParams(h.progress), Permission: read, Local: true},
 		{
 			Method:     http.MethodGet,
 			Pattern:    "/snapshot",
@@ -40,11 +47,7 @@ func (h backupHandlers) routes() []api.Route {
 	}
 }
 
-func (h backupHandlers) save(r *api.Request) error {
-	var in wire.BackupRequest
-	if err := readAdmin(r, &in); err != nil {
-		return err
-	}
+func (h backupHandlers) save(r *api.Request, in wire.BackupRequest) error {
 	res, err := h.backups.Save(r.Context(), r.Caller(), in)
 	return respond(r, struct {
 		Message string `json:"message"`
@@ -53,9 +56,6 @@ func (h backupHandlers) save(r *api.Request) error {
 }
 
 func (h backupHandlers) list(r *api.Request) error {
-	if err := r.Query.Done(); err != nil {
-		return err
-	}
 	list, err := h.backups.List(r.Context(), r.Caller())
 	return respond(r, list, err)
 }
@@ -112,11 +112,7 @@ func (d *describedBackup) end(result wire.BackupResult) error {
 	return d.parts.Close()
 }
 
-func (h backupHandlers) restore(r *api.Request) error {
-	var in wire.RestoreRequest
-	if err := readAdmin(r, &in); err != nil {
-		return err
-	}
+func (h backupHandlers) restore(r *api.Request, in wire.RestoreRequest) error {
 	res, err := h.backups.Restore(r.Context(), r.Caller(), in)
 	if len(in.Path) == 1 {
 		return respond(r, restored(in.Path[0], res), err)
@@ -125,9 +121,6 @@ func (h backupHandlers) restore(r *api.Request) error {
 }
 
 func (h backupHandlers) progress(r *api.Request) error {
-	if err := r.Query.Done(); err != nil {
-		return err
-	}
 	progress, err := h.backups.RestoreProgress(r.Caller())
 	return respond(r, progress, err)
 }

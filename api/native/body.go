@@ -35,8 +35,26 @@ func readOptionalBody(r *api.Request, l jsonbody.Limits, v any) error {
 	return readBody(r, l, v)
 }
 
-// readAdmin reads an administrative request, which has no parameters.
-func readAdmin(r *api.Request, v any) error { return readOptionalBody(r, jsonbody.Admin, v) }
+// noParams serves a request that takes no parameters.
+func noParams(serve func(*api.Request) error) func(*api.Request) error {
+	return func(r *api.Request) error {
+		if err := r.Query.Done(); err != nil {
+			return err
+		}
+		return serve(r)
+	}
+}
+
+// withBody serves an administrative request, which has an optional body and no parameters.
+func withBody[T any](serve func(*api.Request, T) error) func(*api.Request) error {
+	return func(r *api.Request) error {
+		var in T
+		if err := readOptionalBody(r, jsonbody.Admin, &in); err != nil {
+			return err
+		}
+		return serve(r, in)
+	}
+}
 
 // respond sends the result of an operation with status 200, or returns its error.
 func respond(r *api.Request, result any, err error) error {

@@ -20,38 +20,29 @@ type memberHandlers struct{ admin *admin.Admin }
 func (h memberHandlers) routes() []api.Route {
 	read, write := permission.On(acl.Cluster, acl.Read), permission.On(acl.Cluster, acl.Write)
 	return []api.Route{
-		{Method: http.MethodGet, Pattern: "/cluster/status", Serve: h.status, Permission: read},
-		{Method: http.MethodGet, Pattern: "/cluster/leader", Serve: h.leader, Permission: read},
-		{Method: http.MethodGet, Pattern: "/cluster/peers", Serve: h.peers, Permission: read},
+		{Method: http.MethodGet, Pattern: "/cluster/status", Serve: noParams(h.status), Permission: read},
+		{Method: http.MethodGet, Pattern: "/cluster/leader", Serve: noParams(h.leader), Permission: read},
+		{Method: http.MethodGet, Pattern: "/cluster/peers", Serve: noParams(h.peers), Permission: read},
 		{Method: http.MethodGet, Pattern: "/cluster/digest", Serve: h.digest, Permission: read},
-		{Method: http.MethodPost, Pattern: "/cluster/join", Serve: h.join, Permission: write},
-		{Method: http.MethodPost, Pattern: "/cluster/bootstrap", Serve: h.bootstrap, Permission: write},
+		{Method: http.MethodPost, Pattern: "/cluster/join", Serve: withBody(h.join), Permission: write},
+		{Method: http.MethodPost, Pattern: "/cluster/bootstrap", Serve: withBody(h.bootstrap), Permission: write},
 		{Method: http.MethodDelete, Pattern: "/cluster/leave/{id}", Serve: h.leave, Permission: write},
-		{Method: http.MethodPost, Pattern: "/cluster/transfer", Serve: h.transfer, Permission: write},
-		{Method: http.MethodPost, Pattern: "/cluster/snapshot", Serve: h.snapshot, Permission: write},
+		{Method: http.MethodPost, Pattern: "/cluster/transfer", Serve: withBody(h.transfer), Permission: write},
+		{Method: http.MethodPost, Pattern: "/cluster/snapshot", Serve: withBody(h.snapshot), Permission: write},
 	}
 }
 
 func (h memberHandlers) status(r *api.Request) error {
-	if err := r.Query.Done(); err != nil {
-		return err
-	}
 	status, err := h.admin.Status(r.Context(), r.Caller())
 	return respond(r, status, err)
 }
 
 func (h memberHandlers) leader(r *api.Request) error {
-	if err := r.Query.Done(); err != nil {
-		return err
-	}
 	leader, err := h.admin.Leader(r.Caller())
 	return respond(r, leader, err)
 }
 
 func (h memberHandlers) peers(r *api.Request) error {
-	if err := r.Query.Done(); err != nil {
-		return err
-	}
 	peers, err := h.admin.Peers(r.Context(), r.Caller())
 	return respond(r, wire.PeerList{Peers: peers}, err)
 }
@@ -69,15 +60,14 @@ func (h memberHandlers) digest(r *api.Request) error {
 	return respond(r, digest, err)
 }
 
+// joinRequest is the body of POST /cluster/join.
+type joinRequest struct {
+	wire.JoinRequest
+	Join []string `json:"join"`
+}
+
 // join adds a node to this cluster or, with the field join, makes this node join another one.
-func (h memberHandlers) join(r *api.Request) (err error) {
-	var in struct {
-		wire.JoinRequest
-		Join []string `json:"join"`
-	}
-	if err := readAdmin(r, &in); err != nil {
-		return err
-	}
+func (h memberHandlers) join(r *api.Request, in joinRequest) (err error) {
 	var res wire.JoinResult
 	switch {
 	case len(in.Join) == 0:
@@ -94,11 +84,7 @@ func (h memberHandlers) join(r *api.Request) (err error) {
 	}{"node joined", res}, err)
 }
 
-func (h memberHandlers) bootstrap(r *api.Request) error {
-	var in cluster.BootstrapRequest
-	if err := readAdmin(r, &in); err != nil {
-		return err
-	}
+func (h memberHandlers) bootstrap(r *api.Request, in cluster.BootstrapRequest) error {
 	res, err := h.admin.Bootstrap(r.Context(), r.Caller(), in)
 	return respond(r, res, err)
 }
@@ -112,19 +98,12 @@ func (h memberHandlers) leave(r *api.Request) error {
 	return respond(r, wire.Left{Message: "node left", NodeID: id}, err)
 }
 
-func (h memberHandlers) transfer(r *api.Request) error {
-	var in wire.TransferRequest
-	if err := readAdmin(r, &in); err != nil {
-		return err
-	}
+func (h memberHandlers) transfer(r *api.Request, in wire.TransferRequest) error {
 	leader, err := h.admin.Transfer(r.Context(), r.Caller(), in.To)
 	return respond(r, wire.Transferred{Message: "leadership transferred", LeaderID: leader}, err)
 }
 
-func (h memberHandlers) snapshot(r *api.Request) error {
-	if err := readAdmin(r, &struct{}{}); err != nil {
-		return err
-	}
+func (h memberHandlers) snapshot(r *api.Request, _ struct{}) error {
 	begin := time.Now()
 	index, err := h.admin.TakeSnapshot(r.Context(), r.Caller())
 	out := wire.SnapshotTaken{Message: "snapshot taken", Index: index, DurationMS: time.Since(begin).Milliseconds()}

@@ -35,7 +35,13 @@ func (h diagnosisHandlers) routes() []api.Route {
 			Local:      true,
 			Exempt:     true,
 		},
-		{Method: http.MethodPut, Pattern: "/debug/log-level", Serve: h.setLogLevel, Permission: p, Local: true},
+		{
+			Method:     http.MethodPut,
+			Pattern:    "/debug/log-level",
+			Serve:      withBody(h.setLogLevel),
+			Permission: p,
+			Local:      true,
+		},
 	}
 }
 
@@ -77,10 +83,6 @@ func (h diagnosisHandlers) logLevel(r *api.Request) error {
 	return respond(r, level, cmp.Or(err, r.Query.Done()))
 }
 
-func (h diagnosisHandlers) setLogLevel(r *api.Request) error {
-	var in wire.LogLevel
-	if err := readAdmin(r, &in); err != nil {
-		return err
-	}
+func (h diagnosisHandlers) setLogLevel(r *api.Request, in wire.LogLevel) error {
 	return respond(r, in, h.admin.SetLogLevel(r.Caller(), in))
 }

@@ -37,7 +37,7 @@ func (h monitoringHandlers) routes() []api.Route {
 		{
 			Method:     http.MethodGet,
 			Pattern:    "/health",
-			Serve:      h.health,
+			Serve:      noParams(h.health),
 			Permission: h.svc.Admin.Monitoring(),
 			Exempt:     true,
 		},
@@ -54,9 +54,6 @@ func (h monitoringHandlers) routes() []api.Route {
 }
 
 func (h monitoringHandlers) health(r *api.Request) error {
-	if err := r.Query.Done(); err != nil {
-		return err
-	}
 	health, err := h.svc.Admin.Health(r.Context(), r.Caller())
 	if health.Status == wire.NodeUnhealthy {
 		return jsonbody.Send(r, http.StatusServiceUnavailable, health)

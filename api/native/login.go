@@ -5,38 +5,24 @@ import (
 	"github.com/neogan74/konsul/client/wire"
 )
 
-func (h tokenHandlers) login(r *api.Request) error {
-	var in wire.LoginRequest
-	if err := readAdmin(r, &in); err != nil {
-		return err
-	}
+func (h tokenHandlers) login(r *api.Request, in wire.LoginRequest) error {
 	token, err := h.tokens.Login(r.Context(), r.Caller(), in)
 	return respondCreated(r, token, err)
 }
 
 func (h tokenHandlers) listLoginRules(r *api.Request) error {
-	if err := r.Query.Done(); err != nil {
-		return err
-	}
 	list, err := h.tokens.LoginRules(r.Context(), r.Caller())
 	return respond(r, wire.LoginRuleList{Rules: list}, err)
 }
 
 func (h tokenHandlers) getLoginRule(r *api.Request) error {
 	name := r.Param("name")
-	if err := r.Query.Done(); err != nil {
-		return err
-	}
 	rule, err := h.tokens.LoginRule(r.Context(), r.Caller(), name)
 	return respond(r, rule, err)
 }
 
-func (h tokenHandlers) setLoginRule(r *api.Request) error {
-	var in wire.LoginRule
+func (h tokenHandlers) setLoginRule(r *api.Request, in wire.LoginRule) error {
 	name := r.Param("name")
-	if err := readAdmin(r, &in); err != nil {
-		return err
-	}
 	rule, err := h.tokens.SetLoginRule(r.Context(), r.Caller(), name, in)
 	return respond(r, rule, err)
 }

@@ -6,28 +6,18 @@ import (
 )
 
 func (h tokenHandlers) listPolicies(r *api.Request) error {
-	if err := r.Query.Done(); err != nil {
-		return err
-	}
 	list, err := h.tokens.Policies(r.Context(), r.Caller())
 	return respond(r, wire.PolicyList{Policies: list}, err)
 }
 
 func (h tokenHandlers) getPolicy(r *api.Request) error {
 	name := r.Param("name")
-	if err := r.Query.Done(); err != nil {
-		return err
-	}
 	policy, err := h.tokens.Policy(r.Context(), r.Caller(), name)
 	return respond(r, policy, err)
 }
 
-func (h tokenHandlers) setPolicy(r *api.Request) error {
-	var in wire.PolicyRequest
+func (h tokenHandlers) setPolicy(r *api.Request, in wire.PolicyRequest) error {
 	name := r.Param("name")
-	if err := readAdmin(r, &in); err != nil {
-		return err
-	}
 	policy, err := h.tokens.SetPolicy(r.Context(), r.Caller(), name, in)
 	return respond(r, policy, err)
 }

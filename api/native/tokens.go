@@ -17,18 +17,23 @@ type tokenHandlers struct{ tokens *tokens.Tokens }
 func (h tokenHandlers) routes() []api.Route {
 	read, write := permission.On(acl.ACL, acl.Read), permission.On(acl.ACL, acl.Write)
 	return []api.Route{
-		{Method: http.MethodPost, Pattern: "/acl/bootstrap", Serve: h.bootstrap, Permission: permission.Open},
-		{Method: http.MethodGet, Pattern: "/acl/self", Serve: h.self, Permission: permission.AnyToken},
+		{Method: http.MethodPost, Pattern: "/acl/bootstrap", Serve: withBody(h.bootstrap), Permission: permission.Open},
+		{Method: http.MethodGet, Pattern: "/acl/self", Serve: noParams(h.self), Permission: permission.AnyToken},
 		{Method: http.MethodDelete, Pattern: "/acl/self", Serve: h.deleteSelf, Permission: permission.AnyToken},
-		{Method: http.MethodPost, Pattern: "/acl/login", Serve: h.login, Permission: permission.Open},
-		{Method: http.MethodGet, Pattern: "/acl/login-rules", Serve: h.listLoginRules, Permission: read},
-		{Method: http.MethodGet, Pattern: "/acl/login-rules/{name}", Serve: h.getLoginRule, Permission: read},
-		{Method: http.MethodPut, Pattern: "/acl/login-rules/{name}", Serve: h.setLoginRule, Permission: write},
+		{Method: http.MethodPost, Pattern: "/acl/login", Serve: withBody(h.login), Permission: permission.Open},
+		{Method: http.MethodGet, Pattern: "/acl/login-rules", Serve: noParams(h.listLoginRules), Permission: read},
+		{Method: http.MethodGet, Pattern: "/acl/login-rules/{name}", Serve: noParams(h.getLoginRule), Permission: read},
+		{
+			Method:     http.MethodPut,
+			Pattern:    "/acl/login-rules/{name}",
+			Serve:      withBody(h.setLoginRule),
+			Permission: write,
+		},
 		{Method: http.MethodDelete, Pattern: "/acl/login-rules/{name}", Serve: h.deleteLoginRule, Permission: write},
 		{
 			Method:     http.MethodGet,
 			Pattern:    "/acl/rules",
-			Serve:      h.access,
+			Serve:      noParams(h.access),
 			Permission: permission.Open,
 			Separate:   true,
 			CheckToken: h.tokens.RefuseUnknown,
@@ -36,18 +41,18 @@ func (h tokenHandlers) routes() []api.Route {
 		{
 			Method:     http.MethodPost,
 			Pattern:    "/acl/check",
-			Serve:      h.check,
+			Serve:      withBody(h.check),
 			Permission: permission.AnyToken,
 			ReadOnly:   true,
 		},
-		{Method: http.MethodGet, Pattern: "/acl/policies", Serve: h.listPolicies, Permission: read},
-		{Method: http.MethodGet, Pattern: "/acl/policies/{name}", Serve: h.getPolicy, Permission: read},
-		{Method: http.MethodPut, Pattern: "/acl/policies/{name}", Serve: h.setPolicy, Permission: write},
+		{Method: http.MethodGet, Pattern: "/acl/policies", Serve: noParams(h.listPolicies), Permission: read},
+		{Method: http.MethodGet, Pattern: "/acl/policies/{name}", Serve: noParams(h.getPolicy), Permission: read},
+		{Method: http.MethodPut, Pattern: "/acl/policies/{name}", Serve: withBody(h.setPolicy), Permission: write},
 		{Method: http.MethodDelete, Pattern: "/acl/policies/{name}", Serve: h.deletePolicy, Permission: write},
-		{Method: http.MethodGet, Pattern: "/acl/tokens", Serve: h.list, Permission: read},
-		{Method: http.MethodPost, Pattern: "/acl/tokens", Serve: h.create, Permission: write},
-		{Method: http.MethodGet, Pattern: "/acl/tokens/{id}", Serve: h.get, Permission: read},
-		{Method: http.MethodPut, Pattern: "/acl/tokens/{id}", Serve: h.update, Permission: write},
+		{Method: http.MethodGet, Pattern: "/acl/tokens", Serve: noParams(h.list), Permission: read},
+		{Method: http.MethodPost, Pattern: "/acl/tokens", Serve: withBody(h.create), Permission: write},
+		{Method: http.MethodGet, Pattern: "/acl/tokens/{id}", Serve: noParams(h.get), Permission: read},
+		{Method: http.MethodPut, Pattern: "/acl/tokens/{id}", Serve: withBody(h.update), Permission: write},
 		{Method: http.MethodDelete, Pattern: "/acl/tokens/{id}", Serve: h.delete, Permission: write},
 		{Method: http.MethodPost, Pattern: "/acl/tokens/{id}/rotate", Serve: h.rotate, Permission: write},
 	}
@@ -61,18 +66,12 @@ func respondCreated(r *api.Request, token wire.Token, err error) error {
 	return jsonbody.Send(r, http.StatusCreated, token)
 }
 
-func (h tokenHandlers) bootstrap(r *api.Request) error {
-	if err := readAdmin(r, &struct{}{}); err != nil {
-		return err
-	}
+func (h tokenHandlers) bootstrap(r *api.Request, _ struct{}) error {
 	token, err := h.tokens.Bootstrap(r.Context(), r.Caller())
 	return respondCreated(r, token, err)
 }
 
 func (h tokenHandlers) self(r *api.Request) error {
-	if err := r.Query.Done(); err != nil {
-		return err
-	}
 	self, err := h.tokens.Self(r.Context(), r.Caller())
 	return respond(r, self, err)
 }
@@ -86,54 +85,33 @@ func (h tokenHandlers) deleteSelf(r *api.Request) error {
 }
 
 func (h tokenHandlers) access(r *api.Request) error {
-	if err := r.Query.Done(); err != nil {
-		return err
-	}
 	access, err := h.tokens.Access(r.Context(), r.Caller())
 	return respond(r, access, err)
 }
 
-func (h tokenHandlers) check(r *api.Request) error {
-	var in wire.AccessCheck
-	if err := readAdmin(r, &in); err != nil {
-		return err
-	}
+func (h tokenHandlers) check(r *api.Request, in wire.AccessCheck) error {
 	decision, err := h.tokens.Check(r.Context(), r.Caller(), in)
 	return respond(r, decision, err)
 }
 
 func (h tokenHandlers) list(r *api.Request) error {
-	if err := r.Query.Done(); err != nil {
-		return err
-	}
 	list, err := h.tokens.List(r.Context(), r.Caller())
 	return respond(r, wire.TokenList{Tokens: list}, err)
 }
 
-func (h tokenHandlers) create(r *api.Request) error {
-	var in wire.TokenRequest
-	if err := readAdmin(r, &in); err != nil {
-		return err
-	}
+func (h tokenHandlers) create(r *api.Request, in wire.TokenRequest) error {
 	token, err := h.tokens.Create(r.Context(), r.Caller(), in)
 	return respondCreated(r, token, err)
 }
 
 func (h tokenHandlers) get(r *api.Request) error {
 	id := r.Param("id")
-	if err := r.Query.Done(); err != nil {
-		return err
-	}
 	token, err := h.tokens.Get(r.Context(), r.Caller(), id)
 	return respond(r, token, err)
 }
 
-func (h tokenHandlers) update(r *api.Request) error {
-	var in wire.TokenUpdate
+func (h tokenHandlers) update(r *api.Request, in wire.TokenUpdate) error {
 	id := r.Param("id")
-	if err := readAdmin(r, &in); err != nil {
-		return err
-	}
 	token, err := h.tokens.Update(r.Context(), r.Caller(), id, in)
 	return respond(r, token, err)
 }
