@@ -17,6 +17,7 @@ import (
 type importSource struct {
 	in       io.Reader
 	document io.Reader // nil before the first read
+	raw      *stickyReader
 	// isFile is set if the input can be read twice.
 	isFile bool
 	meter  *gauge
@@ -55,7 +56,29 @@ func (s *importSource) Read(p []byte) (int, error) {
 	if s.document == nil {
 		s.document = s.open()
 	}
-	return s.document.Read(p)
+	n, err := s.document.Read(p)
+	if err != nil && s.raw.err != nil { // a translator would blame the content
+		err = s.raw.err
+	}
+	return n, err
+}
+
+// stickyReader keeps the error of a failed read, and returns it again.
+type stickyReader struct {
+	in  io.Reader
+	err error
+}
+
+// Read implements io.Reader.
+func (r *stickyReader) Read(p []byte) (int, error) {
+	if r.err != nil {
+		return 0, r.err
+	}
+	n, err := r.in.Read(p)
+	if !errors.Is(err, io.EOF) {
+		r.err = err
+	}
+	return n, err
 }
 
 // Seek implements io.Seeker for the positions of a file at which a document starts.
@@ -71,7 +94,8 @@ func (s *importSource) Seek(offset int64, whence int) (int64, error) {
 // input goes to the node as it is, which also explains what is wrong with it.
 func (s *importSource) open() io.Reader {
 	var head bytes.Buffer
-	in := io.TeeReader(s.in, s.meter)
+	s.raw = &stickyReader{in: s.in}
+	in := io.TeeReader(s.raw, s.meter)
 	start := jsontext.NewDecoder(textfile.NewReader(io.TeeReader(io.LimitReader(in, wire.MaxImportRecordBytes), &head)))
 	first, _ := start.ReadToken() // the next reader of in gets the error again
 	kind := first.Kind()

@@ -3,11 +3,29 @@ package cli
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"io"
+	"strings"
 	"testing"
+	"testing/iotest"
 
 	"github.com/stretchr/testify/require"
 )
+
+// An interrupt or a failed read is not a fault of the export.
+func TestAnImportReportsAFailedReadAtAnyByte(t *testing.T) {
+	t.Parallel()
+	failure := errors.New("interrupted")
+	for _, document := range []string{
+		`{"kv":{"a":"1"}}`, `[{"key":"a","value":"eA=="}]`, `{"header":{},"kvs":[{"key":"YQ==","value":"eA=="}]}`,
+	} {
+		for n := range len(document) + 1 {
+			in := io.MultiReader(strings.NewReader(document[:n]), iotest.ErrReader(failure))
+			_, err := io.ReadAll(newImportSource(in, io.Discard))
+			require.Same(t, failure, err, "after %s", document[:n])
+		}
+	}
+}
 
 // Input goes to the node as it is, is refused, or becomes valid JSON with a line for each key.
 func FuzzImportSource(f *testing.F) {

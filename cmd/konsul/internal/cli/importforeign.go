@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"strconv"
 
 	"github.com/neogan74/konsul/client"
@@ -46,11 +45,7 @@ type invalidExportError struct{ error }
 func (x *translator) Read(p []byte) (int, error) {
 	for x.next != nil && (x.held || x.out.Len() == 0) {
 		x.records.Next()
-		err := x.next()
-		if failed, ok := errors.AsType[*fs.PathError](err); ok { // of the file or pipe, not of its content
-			return 0, failed
-		}
-		if err != nil {
+		if err := x.next(); err != nil {
 			return 0, invalidExportError{err}
 		}
 	}
@@ -79,10 +74,10 @@ func (x *translator) element[R consulKey | etcdKey](record *R) (found bool, err 
 	return true, nil
 }
 
-// malformed explains an error of the decoder, unless it is nil or a failed read.
+// malformed explains an error of the decoder. It returns nil for nil.
 func malformed(what string, err error) error {
-	if _, failed := errors.AsType[*fs.PathError](err); err == nil || failed {
-		return err
+	if err == nil {
+		return nil
 	}
 	return fmt.Errorf("%s: %s", what, jsonProblem(err))
 }
