@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -218,6 +219,20 @@ func TestUnknownParameters(t *testing.T) {
 	s.Delete("/kv/a?raw=true").Want(400, "bad_request")
 	s.Get("/kv/a?raw=maybe").Want(400, "bad_request")
 	s.Get("/kv/a").Want(404)
+}
+
+// A handler that omitted Query.Done would also take a malformed parameter for a missing one.
+func TestEachRouteChecksItsParameters(t *testing.T) {
+	t.Parallel()
+	s, node := apitest.StartLocal(t)
+	lenient := []string{"/", "/health/live", "/health/ready", "/metrics", "/openapi.json"}
+	for _, route := range nativeRoutes(node) {
+		if slices.Contains(lenient, route.Pattern) || strings.HasPrefix(route.Pattern, "/acl/") { // it needs tokens
+			continue
+		}
+		path := strings.NewReplacer("{", "", "}", "").Replace(route.Pattern)
+		s.Do(route.Method, path+"?unknown=1&key=a&delta=1", "").Want(400, "bad_request")
+	}
 }
 
 // TestAFullShareOfIdempotencyResultsIsOverload: a client whose keys cannot be remembered is
