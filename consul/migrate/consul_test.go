@@ -196,7 +196,7 @@ func (f *fakeConsul) isHidden(key string) bool {
 func (f *fakeConsul) find(key string, isPrefix bool) (found []migrate.Entry, filtered bool) {
 	for name, e := range f.keys {
 		switch {
-		case name != key && !(isPrefix && strings.HasPrefix(name, key)):
+		case name != key && (!isPrefix || !strings.HasPrefix(name, key)):
 		case f.isHidden(name):
 			filtered = true
 		default:

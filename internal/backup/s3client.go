@@ -133,7 +133,7 @@ func forAllServers(o *s3.Options) {
 // sendBounded adds the last step of every request, also of those for credentials. It sends the
 // request within the bounds, and follows no redirect.
 func (c *s3Client) sendBounded(stack *middleware.Stack) error {
-	sender := smithyhttp.NewClientHandler(smithyhttp.ClientDoFunc(documentCheck{&c.transport}.RoundTrip))
+	sender := smithyhttp.NewClientHandlerWithOptions(smithyhttp.ClientDoFunc(documentCheck{&c.transport}.RoundTrip))
 	send := func(
 		ctx context.Context, in middleware.DeserializeInput, _ middleware.DeserializeHandler,
 	) (middleware.DeserializeOutput, middleware.Metadata, error) {
