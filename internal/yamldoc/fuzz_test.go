@@ -1,6 +1,7 @@
 package yamldoc
 
 import (
+	"encoding/json"
 	"maps"
 	"slices"
 	"testing"
@@ -9,7 +10,7 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// ParseMap accepts no text in which the library finds a syntax error, and loses no name.
+// ParseMap accepts no YAML in which the library finds a syntax error, and loses no name.
 func FuzzParseMap(f *testing.F) {
 	for _, text := range []string{
 		"a: &a {x: [1, ~]}\nb: {<<: [*a], y: !!binary eA==}", "---\n---\na: 1\n---\n", "a: &a [*a]", "a: 1\na: 2",
@@ -20,6 +21,11 @@ func FuzzParseMap(f *testing.F) {
 		tree, err := ParseMap(text)
 		if err != nil {
 			require.Less(t, len(err.Error()), 2500, "an error quotes only a bounded part of the text")
+			return
+		}
+		var object map[string]json.RawMessage
+		if json.Unmarshal(text, &object) == nil { // the library refuses some JSON
+			require.Equal(t, slices.Sorted(maps.Keys(object)), slices.Sorted(maps.Keys(tree)))
 			return
 		}
 		var first yaml.Node

@@ -1,4 +1,4 @@
-// Package yamldoc reads a text that must have at most one YAML document. Use it instead of
+// Package yamldoc reads a text that must have at most one YAML or JSON document. Use it instead of
 // yaml.Unmarshal, which ignores everything after the first document, even a syntax error, has no
 // bound on its memory, and compares all pairs of keys in a mapping.
 //
@@ -33,6 +33,15 @@ var (
 	tagDirective = regexp.MustCompile(`(?m)^%TAG\s`)
 )
 
+// LineError is a mistake in a line of a document.
+type LineError struct {
+	Line int
+	Err  error
+}
+
+func (e *LineError) Error() string { return fmt.Sprintf("line %d: %v", e.Line, e.Err) }
+func (e *LineError) Unwrap() error { return e.Err }
+
 // IsNull reports whether a node has no value. A map or a list has one, even with the tag !!null.
 func IsNull(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.ShortTag() == "!!null" }
 
@@ -60,7 +69,7 @@ func Parse(text []byte) (*yaml.Node, error) {
 			return nil, fmt.Errorf("%.200s", strings.TrimPrefix(err.Error(), "yaml: "))
 		case IsNull(doc.Content[0]): // templates often leave empty documents
 		case root != nil:
-			return nil, fmt.Errorf("line %d: %w", doc.Line, ErrSecondDocument)
+			return nil, &LineError{doc.Line, ErrSecondDocument}
 		default:
 			root = doc.Content[0]
 		}

@@ -15,6 +15,7 @@ func TestAMapHasTheValuesOfTheLibrary(t *testing.T) {
 	for _, text := range []string{
 		"a: [1, 1.5, true, ~, '1', 2026-03-01, !!binary eA==, {b: []}]\nc:",
 		"a: &a {x: 1, y: 1}\nb: {<<: [{x: 3}, *a], y: 2}\nc: {y: ~, <<: *a}",
+		"null",
 		"a: &a b\n*a : *a\n'<<': 1",
 	} {
 		var want map[string]any
@@ -26,6 +27,13 @@ func TestAMapHasTheValuesOfTheLibrary(t *testing.T) {
 	got, err := ParseMap([]byte("007: a\nnull: b"))
 	require.NoError(t, err)
 	require.Equal(t, map[string]any{"007": "a", "null": "b"}, got)
+}
+
+// Python writes an emoji as a surrogate pair, and PHP escapes each slash.
+func TestAMapMayHaveTheEscapesOfJSON(t *testing.T) {
+	got, err := ParseMap([]byte(`{"app\/": ["\ud83d\ude00", "1", 1, null], "<<": {}}`))
+	require.NoError(t, err)
+	require.Equal(t, map[string]any{"app/": []any{"😀", "1", 1, nil}, "<<": map[string]any{}}, got)
 }
 
 func TestAMistakeCostsLittleAndHasAShortError(t *testing.T) {

@@ -9,6 +9,10 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/neogan74/konsul/internal/yamldoc"
 )
 
 // maxDepth bounds the nesting of objects and lists.
@@ -67,18 +71,11 @@ func parse(start Place, src []byte, isJSON bool) (Object, error) {
 	if !isJSON {
 		return parseHCL(start, src)
 	}
-	// jsonParser expects valid JSON.
-	if bad, ok := errors.AsType[*json.SyntaxError](json.Unmarshal(src, new(json.RawMessage))); ok {
-		start.Line += bytes.Count(src[:max(bad.Offset-1, 0)], newline)
-		reason := bad.Error()
-		if strings.HasPrefix(reason, badEscape) { // the rest quotes a part of the value
-			reason = badEscape
-		}
-		return nil, start.Errorf("invalid JSON: %s", reason)
+	doc, err := yamldoc.ParseJSON(src)
+	if bad, ok := errors.AsType[*yamldoc.LineError](err); ok {
+		return nil, Place{start.File, bad.Line}.Errorf("invalid JSON: %w", bad.Err)
 	}
-	p := jsonParser{Decoder: json.NewDecoder(bytes.NewReader(src)), src: src, at: start}
-	p.UseNumber()
-	root, err := p.value("", 0)
+	root, err := fromJSON(start.File, "", doc, 0)
 	members, ok := root.Value.(Object)
 	if err == nil && !ok {
 		err = root.Errorf("the file must contain a JSON object")
@@ -86,50 +83,37 @@ func parse(start Place, src []byte, isJSON bool) (Object, error) {
 	return members, err
 }
 
-const badEscape = "invalid escape sequence"
+// literals has the values of JSON that are neither strings nor numbers.
+var literals = map[string]any{"true": true, "false": false, "null": nil}
 
-var newline = []byte("\n")
-
-// jsonParser reads valid JSON.
-type jsonParser struct {
-	*json.Decoder
-	src []byte
-	at  Place // of the last token
-	end int64 // of the last token; More advances InputOffset further
-}
-
-func (p *jsonParser) next() json.Token {
-	t, _ := p.Token() // the syntax is valid
-	p.at.Line += bytes.Count(p.src[p.end:p.InputOffset()], newline)
-	p.end = p.InputOffset()
-	return t
-}
-
-func (p *jsonParser) value(key string, depth int) (Node, error) {
-	t := p.next()
-	n := Node{p.at, key, t}
-	open, nested := t.(json.Delim)
-	if !nested {
-		return n, nil
-	}
-	if depth > maxDepth {
+func fromJSON(file, key string, v *yaml.Node, depth int) (Node, error) {
+	n := Node{Place: Place{file, v.Line}, Key: key}
+	switch literal, isLiteral := literals[v.Value]; {
+	case v.Style != 0:
+		n.Value = v.Value
+	case isLiteral:
+		n.Value = literal
+	case v.Kind == yaml.ScalarNode:
+		n.Value = json.Number(v.Value)
+	case depth > maxDepth:
 		return n, n.tooDeep()
-	}
-	var parts []Node
-	for p.More() {
-		if open == '{' {
-			key, _ = p.next().(string)
+	default:
+		var parts []Node
+		for i, child := range v.Content {
+			if v.Kind == yaml.MappingNode && i%2 == 0 {
+				key = child.Value
+				continue
+			}
+			part, err := fromJSON(file, key, child, depth+1)
+			if err != nil {
+				return n, err
+			}
+			parts = append(parts, part)
 		}
-		part, err := p.value(key, depth+1)
-		if err != nil {
-			return n, err
+		n.Value = List(parts)
+		if v.Kind == yaml.MappingNode {
+			n.Value = Object(parts)
 		}
-		parts = append(parts, part)
-	}
-	p.next()
-	n.Value = List(parts)
-	if open == '{' {
-		n.Value = Object(parts)
 	}
 	return n, nil
 }

@@ -20,7 +20,7 @@ func FuzzParse(f *testing.F) {
 			require.Regexp(t, `^f:[1-9]\d*: `, err.Error())
 			return
 		}
-		got := plain(t, Node{Place{"f", 1}, "", members}, 1+bytes.Count(src, newline))
+		got := plain(t, Node{Place{"f", 1}, "", members}, 1+bytes.Count(src, []byte("\n")))
 		if isJSON && strings.TrimSpace(string(src)) != "" {
 			var want any
 			d := json.NewDecoder(bytes.NewReader(src))

@@ -34,7 +34,7 @@ func parseHCL(start Place, src []byte) (members Object, err error) {
 			members, err = nil, p.at.Errorf("invalid HCL: a number or a string is malformed")
 		}
 	}()
-	src = bytes.ReplaceAll(src, []byte("\r\n"), newline)
+	src = bytes.ReplaceAll(src, []byte("\r\n"), []byte("\n"))
 	if err := p.scan(src); err != nil {
 		return nil, err
 	}

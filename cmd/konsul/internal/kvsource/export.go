@@ -51,21 +51,21 @@ func isConsulExport(root *yaml.Node) bool {
 }
 
 func (r *reader) addExport(root *yaml.Node) {
-	for _, section := range r.members(root, 0) {
-		all := r.members(section.value, 1)
-		if section.name.Value != "kv" && len(all) > 0 {
-			r.reportAt(section.name, cannotApply(section.name.Value))
+	for _, section := range r.Members(root, 0) {
+		all := r.Members(section.Value, 1)
+		if section.Name != "kv" && len(all) > 0 {
+			r.reportAt(section.Line, cannotApply(section.Name))
 			continue
 		}
 		for _, m := range all {
-			r.reportAt(m.name, r.addExported(m.name.Value, m.value, false))
+			r.reportAt(m.Line, r.addExported(m.Name, m.Value, false))
 		}
 	}
 }
 
 func (r *reader) addConsulExport(root *yaml.Node) {
-	for _, m := range r.elements(root, 0) {
-		r.reportAt(m.name, r.addExported(field(m.value, "key").Value, m.value, true))
+	for _, m := range r.Elements(root, 0) {
+		r.reportAt(m.Line, r.addExported(field(m.Value, "key").Value, m.Value, true))
 	}
 }
 
@@ -81,10 +81,10 @@ func (r *reader) addExported(key string, entry *yaml.Node, isBase64 bool) error 
 	}
 	value := entry
 	if entry.Kind == yaml.MappingNode {
-		for _, m := range r.members(entry, 2) {
-			switch name, text := m.name.Value, m.value.Value; {
+		for _, m := range r.Members(entry, 2) {
+			switch name, text := m.Name, m.Value.Value; {
 			case name == "value":
-				value = m.value
+				value = m.Value
 			case name == "encoding" && text == "base64":
 				isBase64 = true
 			case name == "key" && text == key, name == "flags" && text == "0":

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/internal/yamldoc"
 )
 
 func readNamed(t *testing.T, name, text string) (Keys, error) {
@@ -81,7 +82,7 @@ func FuzzDocuments(f *testing.F) {
 	})
 }
 
-// A list goes through parseJSON and appendJSON, and must keep its meaning.
+// A list goes through ParseJSON and appendJSON, and must keep its meaning.
 func FuzzAListOfJSONKeepsItsValue(f *testing.F) {
 	f.Add(`[1.10, "null", null, true, {"<<": {"\ud83d\ude00": []}}, 1e999]`)
 	f.Add(`[1,]`)
@@ -93,13 +94,17 @@ func FuzzAListOfJSONKeepsItsValue(f *testing.F) {
 		return value
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		_, err := parseJSON([]byte(text))
-		require.Equal(t, jsontext.Value(text).IsValid(), err == nil, err)
+		_, err := yamldoc.ParseJSON([]byte(text))
+		require.Equal(t, jsontext.Value(text).IsValid(jsontext.AllowDuplicateNames(true)), err == nil, err)
 		levels := strings.Count(text, "[") + strings.Count(text, "{")
 		if err != nil || len(text) > client.MaxKeyLen || levels > maxDepth/2 {
 			return
 		}
 		keys, err := Read("-", strings.NewReader(`{"a":[`+text+`]}`), below)
+		if !jsontext.Value(text).IsValid() {
+			require.ErrorContains(t, err, "already defined")
+			return
+		}
 		require.NoError(t, err)
 		require.Equal(t, decode(t, "["+text+"]"), decode(t, string(keys.Items["p/a"])))
 	})

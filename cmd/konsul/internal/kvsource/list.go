@@ -8,6 +8,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/internal/yamldoc"
 )
 
 // appendJSON appends a list, or a node within it, as compact JSON. It stops when dst is too long
@@ -17,17 +18,17 @@ func (r *reader) appendJSON(dst []byte, n *yaml.Node, depth int) []byte {
 	case r.stopped:
 		return dst
 	case n.Kind == yaml.MappingNode:
-		return r.appendMembers(dst, '{', '}', r.members(n, depth), depth)
+		return r.appendMembers(dst, '{', '}', r.Members(n, depth), depth)
 	case n.Kind == yaml.SequenceNode:
-		return r.appendMembers(dst, '[', ']', r.elements(n, depth), depth)
+		return r.appendMembers(dst, '[', ']', r.Elements(n, depth), depth)
 	}
 	dst, err := appendScalar(dst, n)
-	r.reportAt(n, err)
+	r.reportAt(n.Line, err)
 	return dst
 }
 
 // appendMembers appends an object or an array.
-func (r *reader) appendMembers(dst []byte, begin, end byte, all []member, depth int) []byte {
+func (r *reader) appendMembers(dst []byte, begin, end byte, all []yamldoc.Member, depth int) []byte {
 	dst = append(dst, begin)
 	for i, m := range all {
 		if len(dst) > client.MaxValueLen {
@@ -37,10 +38,10 @@ func (r *reader) appendMembers(dst []byte, begin, end byte, all []member, depth 
 			dst = append(dst, ',')
 		}
 		if begin == '{' {
-			dst, _ = jsontext.AppendQuote(dst, m.name.Value) // the parsers refuse invalid UTF-8
+			dst, _ = jsontext.AppendQuote(dst, m.Name) // the parsers refuse invalid UTF-8
 			dst = append(dst, ':')
 		}
-		dst = r.appendJSON(dst, m.value, depth+1)
+		dst = r.appendJSON(dst, m.Value, depth+1)
 	}
 	return append(dst, end)
 }

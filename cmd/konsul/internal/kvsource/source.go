@@ -16,6 +16,7 @@ import (
 
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/cmd/konsul/internal/kvdir"
+	"github.com/neogan74/konsul/internal/yamldoc"
 )
 
 const (
@@ -107,6 +108,7 @@ func Read(path string, stdin io.Reader, o Options) (Keys, error) {
 type reader struct {
 	Options
 	Keys
+	yamldoc.Walker
 	name        string // of the source
 	size, steps int
 	problems    []string

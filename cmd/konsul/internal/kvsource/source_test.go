@@ -72,13 +72,13 @@ func TestErrorsOfDocumentsNameTheLine(t *testing.T) {
 		`{"kv":{"p/a":{"value":"1","ttl":"1h"}}}`:  `the field "ttl"`,
 		`[{"key":"p/a","flags":7,"value":""}]`:     `the field "flags"`,
 		`[{"key":"p/a"}]`:                          "must be text",
-		"a: {x: 1}\na: {y: 1}":                     `line 2: the name "a" is defined twice`,
-		"{\"a\":1,\n\"a\":2}":                      "line 2: duplicate",
+		"a: {x: 1}\na: {y: 1}":                     `line 2: the name "a" is already defined in line 1`,
+		"{\"a\":1,\n\"a\":2}":                      `line 2: the name "a" is already defined`,
 		"a/b: 1\na: {b: 2}":                        `line 2: the key "p/a/b" is defined twice`,
 		"a: 1\n---\nb: 1": "line 2: a second document begins; " +
 			"to store the whole file as one value, run `konsul kv put",
 		"a: 1\nb: c: d":  "line 2",
-		"a: !vault x":    "line 1: the tag",
+		"a: !vault x":    "line 1: tags are not",
 		"[a]: 1":         "line 1: a name must be text",
 		"a: &a {b: *a}":  "cycle",
 		"a: &a {<<: *a}": "cycle",
@@ -145,10 +145,10 @@ func TestNumberedLists(t *testing.T) {
 
 func TestAllErrorsAreReportedOnce(t *testing.T) {
 	_, err := Read("-", strings.NewReader("a: &a !vault x\nb: {c: 1, c: 2}\nd: [.nan]\ne: *a"), below)
-	require.Regexp(t, `^.*line 1: the tag.*\n.*line 2: .*twice\n.*line 3: .*$`, err)
+	require.Regexp(t, `^.*line 1: tags are not.*\n.*line 2: .*already defined.*\n.*line 3: .*$`, err)
 
 	_, err = Read("-", strings.NewReader(strings.Repeat("a: 1\n", 10*maxProblems)), below)
-	require.Equal(t, maxProblems, strings.Count(err.Error(), "twice"))
+	require.Equal(t, maxProblems, strings.Count(err.Error(), "already defined"))
 
 	dir := t.TempDir()
 	require.NoError(t, os.Symlink("..", filepath.Join(dir, "a")))
