@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"regexp"
+	"slices"
 
 	"go.yaml.in/yaml/v3"
 
@@ -40,8 +41,12 @@ func checkYAML(name string, text []byte) error {
 		"write NAME: VALUE, or put a name with = in quotes", 1+bytes.Count(text[:at[0]], []byte("\n")))
 }
 
-// isEtcdDump reports whether a document is from `etcdctl get` with -w json or -w fields.
+// isEtcdDump reports whether a document is from `etcdctl get` with -w json or -w fields. A filter
+// such as jq may have left only the keys.
 func isEtcdDump(root *yaml.Node) bool {
 	has := func(n *yaml.Node, a, b string) bool { return !field(n, a).IsZero() && !field(n, b).IsZero() }
-	return has(field(root, "header"), "cluster_id", "revision") || has(root, "ClusterID", "RaftTerm")
+	isKey := func(n *yaml.Node) bool { return has(n, "key", "mod_revision") }
+	return has(field(root, "header"), "cluster_id", "revision") || has(root, "ClusterID", "RaftTerm") ||
+		slices.ContainsFunc(field(root, "kvs").Content, isKey) ||
+		(root.Kind == yaml.SequenceNode && slices.ContainsFunc(root.Content, isKey))
 }

@@ -27,6 +27,7 @@ func TestOtherFormatsAreRefusedByName(t *testing.T) {
 	const (
 		header = `{"header":{"cluster_id":14841639068965178418,"member_id":2,"revision":3,"raft_term":2}`
 		dump   = header + `,"kvs":[{"key":"cC9h","value":"MQ=="}],"count":1}`
+		kvs    = `[{"key":"cC9h","create_revision":2,"mod_revision":2,"version":1,"value":"MQ=="}]`
 		fields = "\"ClusterID\" : 1\n\"RaftTerm\" : 2\n\"Key\" : \"p/a\"\n\"Value\" : \"1\"\n"
 	)
 	for _, c := range []struct{ name, text, want string }{
@@ -35,6 +36,8 @@ func TestOtherFormatsAreRefusedByName(t *testing.T) {
 		{"dump.yaml", dump, "konsul import"},
 		{"-", dump, "konsul import"},
 		{"-", header + "}", "konsul import"},
+		{"-", `{"kvs":` + kvs + "}", "konsul import"},
+		{"-", kvs, "konsul import"},
 		{"-", fields, "konsul import"},
 		{".env", "a=secret: b", `format ".env"`},
 		{"a.properties", "a: secret", `format ".properties"`},

@@ -27,12 +27,15 @@ const anyFolders = "**"
 // pattern has the parts between the slashes of a pattern, as in a .gitignore file.
 type pattern []string
 
-func parsePattern(text string) (pattern, error) {
+func parsePattern(text, prefix string) (pattern, error) {
 	body, isFolder := strings.CutSuffix(norm.NFC.String(text), "/")
 	p := pattern(strings.Split(strings.ReplaceAll(body, "[!", "[^"), "/"))
 	switch {
 	case strings.HasPrefix(text, "!"):
 		return nil, fmt.Errorf("--exclude %q: exceptions with ! are not supported; use a narrower pattern", text)
+	case strings.HasPrefix(text, prefix): // it would match nothing, and --prune would delete the key
+		return nil, fmt.Errorf("--exclude %q begins with the prefix; write only the part of the key after it, "+
+			"or begin with / if that part repeats the prefix", text)
 	case len(p) == 1:
 		p = pattern{anyFolders, p[0]}
 	case p[0] == "" || p[0] == ".":
@@ -48,19 +51,28 @@ func parsePattern(text string) (pattern, error) {
 	if isFolder {
 		p = append(p, anyFolders)
 	}
-	return slices.CompactFunc(p, func(a, b string) bool { return a == anyFolders && b == anyFolders }), nil
+	return p, nil
 }
 
 // matches reports whether p matches a name, or a folder above it. The last part of a folder is "".
 func (p pattern) matches(parts []string) bool {
-	switch {
-	case len(p) == 0 || len(parts) == 0:
-		return len(p) == 0
-	case p[0] == anyFolders:
-		return p[1:].matches(parts) || p.matches(parts[1:])
+	// Only the last ** gets a further part after a mismatch. Otherwise each would multiply the time.
+	var retry pattern
+	var rest []string
+	for len(p) > 0 && len(parts) > 0 {
+		switch isMatch, _ := path.Match(p[0], parts[0]); { // parsePattern has checked the syntax
+		case p[0] == anyFolders:
+			retry, rest = p, parts[1:]
+			p = p[1:]
+		case isMatch:
+			p, parts = p[1:], parts[1:]
+		case retry == nil:
+			return false
+		default:
+			p, parts = retry, rest
+		}
 	}
-	isMatch, _ := path.Match(p[0], parts[0]) // parsePattern has checked the syntax
-	return isMatch && p[1:].matches(parts[1:])
+	return len(p) == 0
 }
 
 // excludes reports whether Options.Exclude matches a key, or a folder that ends with a slash.

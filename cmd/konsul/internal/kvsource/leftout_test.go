@@ -83,10 +83,20 @@ func TestExcludeMatchesAsInGitignore(t *testing.T) {
 			require.Equal(t, len(want) > 0, len(keys.Excluded) > 0, pattern)
 		}
 	}
-	for _, pattern := range []string{"", "/", ".", "[a", "*[", `a\`, "a//b", "../a", "!a"} {
+	for _, pattern := range []string{"", "/", ".", "[a", "*[", `a\`, "a//b", "../a", "!a", "p/a"} {
 		_, err := Read(dir, nil, Options{Prefix: "p/", Exclude: []string{pattern}})
 		require.ErrorContains(t, err, "--exclude", pattern)
 	}
+}
+
+// A search that tried every position of each ** would not end.
+func TestAPatternMayHaveManyWildcardsForFolders(t *testing.T) {
+	p, err := parsePattern(strings.Repeat("**/a/", 30)+"b", "p/")
+	require.NoError(t, err)
+	parts := slices.Repeat([]string{"a"}, 100)
+	require.False(t, p.matches(parts))
+	require.True(t, p.matches(append(parts, "b")))
+	require.False(t, p.matches(append(parts, "c", "b")))
 }
 
 func TestAnExcludedFileIsNotOpened(t *testing.T) {
@@ -102,8 +112,8 @@ func FuzzPatterns(f *testing.F) {
 		f.Add(text, "d/a.md")
 	}
 	f.Fuzz(func(t *testing.T, text, name string) {
-		p, err := parsePattern(text)
-		if err != nil || len(text)+len(name) > 50 { // each ** multiplies the time
+		p, err := parsePattern(text, "p/")
+		if err != nil {
 			return
 		}
 		// A directory is not entered if it matches, so all keys below it must be safe from --prune.

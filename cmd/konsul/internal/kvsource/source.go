@@ -75,7 +75,7 @@ type Keys struct {
 func Read(path string, stdin io.Reader, o Options) (Keys, error) {
 	r := reader{Options: o, Keys: Keys{Items: map[string][]byte{}, prefix: o.Prefix}, name: path}
 	for _, text := range o.Exclude {
-		p, err := parsePattern(text)
+		p, err := parsePattern(text, o.Prefix)
 		if err != nil {
 			return Keys{}, err
 		}
