@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"golang.org/x/text/unicode/norm"
+
+	"github.com/neogan74/konsul/internal/setting"
 )
 
 // This file decides which names an apply leaves out. It neither writes nor prunes their keys.
@@ -27,13 +29,18 @@ const anyFolders = "**"
 // pattern has the parts between the slashes of a pattern, as in a .gitignore file.
 type pattern []string
 
-func parsePattern(text, prefix string) (pattern, error) {
+// parsePattern refuses a pattern that would miss the keys that it is meant to keep from --prune.
+func parsePattern(typed, prefix string) (pattern, error) {
+	text, err := setting.Name.Clean(typed)
+	if err != nil {
+		return nil, fmt.Errorf("--exclude %q %w", typed, err)
+	}
 	body, isFolder := strings.CutSuffix(norm.NFC.String(text), "/")
 	p := pattern(strings.Split(strings.ReplaceAll(body, "[!", "[^"), "/"))
 	switch {
 	case strings.HasPrefix(text, "!"):
 		return nil, fmt.Errorf("--exclude %q: exceptions with ! are not supported; use a narrower pattern", text)
-	case strings.HasPrefix(text, prefix): // it would match nothing, and --prune would delete the key
+	case strings.HasPrefix(text, prefix):
 		return nil, fmt.Errorf("--exclude %q begins with the prefix; write only the part of the key after it, "+
 			"or begin with / if that part repeats the prefix", text)
 	case len(p) == 1:

@@ -83,7 +83,7 @@ func TestExcludeMatchesAsInGitignore(t *testing.T) {
 			require.Equal(t, len(want) > 0, len(keys.Excluded) > 0, pattern)
 		}
 	}
-	for _, pattern := range []string{"", "/", ".", "[a", "*[", `a\`, "a//b", "../a", "!a", "p/a"} {
+	for _, pattern := range []string{"", "/", ".", "[a", "*[", `a\`, "a//b", "../a", "!a", "p/a", "a\r", "a ", "'a'"} {
 		_, err := Read(dir, nil, Options{Prefix: "p/", Exclude: []string{pattern}})
 		require.ErrorContains(t, err, "--exclude", pattern)
 	}
