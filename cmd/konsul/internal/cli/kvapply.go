@@ -23,7 +23,10 @@ type applyCommand struct {
 	copies  bool
 	exclude []string
 	source  kvsource.Keys
-	pulledSource
+
+	overwrite bool
+	// merges is set if the apply keeps what others have changed since a pull.
+	merges bool
 
 	fromBackup bool
 	backup     restoreInput
@@ -101,7 +104,8 @@ func kvApply(f *kvFlags, node LocalNode) *cobra.Command {
 	cmd.Flags().BoolVar(&a.numberedLists, "numbered-lists", false,
 		"give each element of a list its own key, as Traefik expects")
 	cmd.Flags().BoolVar(&a.noVerify, "no-verify", false, "accept JSON and YAML values that do not parse")
-	a.registerPulled(cmd)
+	cmd.Flags().BoolVar(&a.overwrite, "overwrite", false,
+		"for a pulled directory, also revert what others have changed since the pull")
 	a.registerBackup(cmd)
 	return cmd
 }

@@ -26,18 +26,6 @@ const applyPulledHelp = "If `kv pull` has written SOURCE from the same cluster a
 // maxMergeNamed bounds the keys that a message about a merge names.
 const maxMergeNamed = 10
 
-// pulledSource has what `kv apply` needs for a directory of `kv pull`.
-type pulledSource struct {
-	overwrite bool
-	// merges is set if the apply keeps what others have changed since the pull.
-	merges bool
-}
-
-func (p *pulledSource) registerPulled(cmd *cobra.Command) {
-	cmd.Flags().BoolVar(&p.overwrite, "overwrite", false,
-		"for a pulled directory, also revert what others have changed since the pull")
-}
-
 // executeSource is execute. If the source needs it, it first merges that with the stored keys.
 func (a *applyCommand) executeSource(cmd *cobra.Command, c *client.Client) error {
 	o := &a.options
