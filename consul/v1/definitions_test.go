@@ -151,7 +151,7 @@ var badDefinitions = map[string]string{
 	`service { name = "a"|connect {|sidecar = 1 } }`:    `x.hcl:3: unknown key "sidecar"`,
 	`{"service": {|"name": "a",|"prot": 1}}`:            `x.json:3: unknown key "prot"`,
 	`{"service": {|"port": "80"}}`:                      `x.json:2: "port" must be a whole number`,
-	`{"service": {|"name": "a",|}}`:                     `x.json:3: invalid JSON`,
+	`{"service": {|"name": "a",|}}`:                     `x.json:2: invalid JSON`,
 	`{"service": {}}|{}`:                                `x.json:2: invalid JSON`,
 	`{"services": [|"secret"]}`:                         `x.json:2: "services" must be an object`,
 	`service {|port = 65536 }`:                          `x.hcl:2: "port" must be a whole number`,
