@@ -63,7 +63,7 @@ func parsePattern(typed, prefix string) (pattern, error) {
 
 // matches reports whether p matches a name, or a folder above it. The last part of a folder is "".
 func (p pattern) matches(parts []string) bool {
-	// Only the last ** gets a further part after a mismatch. Otherwise each would multiply the time.
+	// After a mismatch only the last ** takes another part, or each would multiply the time.
 	var retry pattern
 	var rest []string
 	for len(p) > 0 && len(parts) > 0 {
