@@ -7,6 +7,7 @@ import (
 	"net/http/httptest"
 	"testing"
 
+	"github.com/spf13/cobra"
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/client"
@@ -80,7 +81,6 @@ func TestStrayCharactersInFlags(t *testing.T) {
 		"--config-dir": host,
 		"--node-name":  host,
 		"--token-file": {"kv", "get", "k", "--http-addr", url},
-		"--prefix":     {"export", "--http-addr", url},
 		"--config":     {"agent", "--print-config"},
 	} {
 		for text, cause := range map[string]string{"a\r": "carriage return", "a ": "space", `"a"`: "quote"} {
@@ -92,4 +92,43 @@ func TestStrayCharactersInFlags(t *testing.T) {
 	code, _, stderr = command(t, nil, append(host, "--node-meta=rack=r1\r")...)
 	require.Equal(t, exitUsage, code, stderr)
 	require.Contains(t, stderr, "--node-meta")
+}
+
+func TestAPrefixIsUsedAsTypedOrRefused(t *testing.T) {
+	prefixes := make(chan string, 100)
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		prefixes <- r.URL.Query().Get("prefix")
+		w.WriteHeader(http.StatusForbidden)
+	}))
+	defer node.Close()
+	for _, prefix := range []string{"draft ", " a/", "Bob's files'", `"a"/`, "`a`/", "'tis/", "a/ /", "~a/"} {
+		_, _, stderr := command(t, nil, "export", "--http-addr", node.URL, "--prefix", prefix)
+		require.Len(t, prefixes, 1, stderr)
+		require.Equal(t, prefix, <-prefixes)
+	}
+	dir := t.TempDir()
+	for _, args := range [][]string{
+		{"export"}, {"import", "-"}, {"kv", "apply", dir}, {"kv", "pull", dir}, {"kv", "rollback", "--to=1"},
+		{"cluster", "compact", "--drop-history"},
+	} {
+		for _, prefix := range []string{"a\r", "a/\r", "a\r/", "a/ ", `"a"`, `'a/' `, "`a/`"} {
+			code, _, stderr := command(t, nil, append(args, "--http-addr", node.URL, "--prefix", prefix)...)
+			require.Equal(t, exitUsage, code, stderr)
+			require.Regexp(t, "--prefix .* has a carriage return, or stray", stderr)
+		}
+	}
+	require.Empty(t, prefixes)
+}
+
+// Cobra runs only the nearest persistent hook, and that of the root cleans the flags.
+func TestOnlyTheRootHasAPersistentHook(t *testing.T) {
+	var check func(parent *cobra.Command)
+	check = func(parent *cobra.Command) {
+		for _, cmd := range parent.Commands() {
+			require.Nil(t, cmd.PersistentPreRun, cmd.CommandPath())
+			require.Nil(t, cmd.PersistentPreRunE, cmd.CommandPath())
+			check(cmd)
+		}
+	}
+	check(rootCommand(program{}, func() {}))
 }

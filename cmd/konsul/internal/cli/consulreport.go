@@ -12,7 +12,6 @@ import (
 
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/consul/migrate"
-	"github.com/neogan74/konsul/internal/setting"
 )
 
 // maxNames bounds the lists of which --json has the rest.
@@ -60,7 +59,7 @@ func undoOfCopy(cmd *cobra.Command, r migrate.Report, prefix string) string {
 	}
 	keys := "--all"
 	if prefix != "" {
-		keys = "--prefix " + wire.ShellQuote(setting.Name.Format(prefix))
+		keys = "--prefix " + wire.ShellQuote(prefix)
 	}
 	return fmt.Sprintf("konsul kv rollback %s --to %d%s", keys, r.Before, connectionFlags(cmd))
 }

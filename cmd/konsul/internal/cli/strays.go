@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"fmt"
 	"regexp"
 	"strings"
 
@@ -13,11 +14,15 @@ import (
 // The names of the flags that are settings. Other flags, such as --value, have the user's data.
 var (
 	pathFlag  = regexp.MustCompile(`-(file|dir)$|^(config|cacert|client-cert|client-key|out|state)$`)
-	nameFlag  = regexp.MustCompile(`^(prefix|node-name)$`)
-	plainFlag = regexp.MustCompile(`^(dns|http|https|log|raft|advertise)-|^(servers|node-id|from-consul)$`)
+	plainFlag = regexp.MustCompile(`^(dns|https?|log|login|raft|tls|advertise)-|^(servers|node-id|from-consul)$`)
 )
 
-// cleanFlags removes or refuses the stray characters in the settings of a command.
+// strayInPrefix matches a CR, white space or quotes after the last slash, and a pair of quotes
+// around the whole prefix. Other spaces and quotes may be part of a folder's name.
+var strayInPrefix = regexp.MustCompile("\r|/[\\s\"'`]+$|^[\"'`].*[\"'`]$")
+
+// cleanFlags removes or refuses the stray characters in the settings of a command. Cobra skips it
+// for a command with a persistent hook of its own, so no command may have one.
 func cleanFlags(cmd *cobra.Command, _ []string) (failure error) {
 	cmd.Flags().Visit(func(f *pflag.Flag) {
 		if err := cleanFlag(f); err != nil {
@@ -30,9 +35,12 @@ func cleanFlags(cmd *cobra.Command, _ []string) (failure error) {
 func cleanFlag(f *pflag.Flag) error {
 	kind := setting.Plain
 	switch {
+	case f.Name == "prefix" && strayInPrefix.MatchString(f.Value.String()):
+		return fmt.Errorf("%q has a carriage return, or stray quotes or spaces: remove them; "+
+			"if a folder has such quotes or spaces in its name, end the prefix with a slash", f.Value)
 	case pathFlag.MatchString(f.Name):
 		kind = setting.Path
-	case nameFlag.MatchString(f.Name):
+	case f.Name == "node-name":
 		kind = setting.Name
 	case !plainFlag.MatchString(f.Name):
 		return nil
