@@ -103,14 +103,8 @@ func recoverCommand(node localNode) *cobra.Command {
 			case skips && (skip == 0 || raftAddr != "" || o.dryRun):
 				return cli.Usage(cmd, "--skip needs an index above 0, and excludes --raft-addr and --dry-run")
 			}
-			clientFlags := []string{
-				"http-addr", "token-file", "login-rule", "jwt-file", "timeout",
-				"cacert", "client-cert", "client-key", "tls-server-name",
-			}
-			for _, name := range clientFlags {
-				if cmd.Flags().Changed(name) {
-					return cli.Usage(cmd, "--%s does not apply to this command, which contacts no node", name)
-				}
+			if given := cli.ConnectionFlags(cmd); len(given) > 0 {
+				return cli.Usage(cmd, "--%s does not apply to this command, which contacts no node", given[0].Name)
 			}
 			if skip > 0 {
 				return failed(wrap("cluster recover", cli.NeedsKey(runSkip(cmd, o, skip))))

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/client/clientenv"
@@ -21,30 +22,26 @@ import (
 // the timeout. Invalid flags are usage errors.
 func Connect(cmd *cobra.Command) (*client.Client, time.Duration, error) {
 	var c connection
-	flags := map[string]*string{
-		"http-addr": &c.addr, "token-file": &c.tokenFlags.TokenFile,
-		"login-rule": &c.tokenFlags.LoginRule, "jwt-file": &c.tokenFlags.JWTFile,
-	}
-	for _, f := range secureFlags {
-		flags[f.name] = f.field(&c.secure)
-	}
-	for name, value := range flags {
-		var err error
-		*value, err = cmd.Flags().GetString(name)
-		if err != nil {
-			return nil, 0, err
-		}
-	}
-	var err error
-	c.timeout, err = cmd.Flags().GetDuration("timeout")
-	if err != nil {
-		return nil, 0, err
-	}
+	own := pflag.NewFlagSet("", pflag.ContinueOnError)
+	c.registerOn(own, defaultTimeout)
+	own.VisitAll(func(f *pflag.Flag) { _ = f.Value.Set(cmd.Flag(f.Name).Value.String()) }) // it was valid for cmd
 	if addresses, err := clientenv.Addresses(c.addr); err == nil && len(addresses) == 0 {
 		return nil, 0, usage(cmd, "--http-addr is required")
 	}
 	made, err := c.client(cmd)
 	return made, c.timeout, err
+}
+
+// ConnectionFlags returns the flags for the address, the token and the timeout that cmd was given.
+func ConnectionFlags(cmd *cobra.Command) (given []*pflag.Flag) {
+	known := pflag.NewFlagSet("", pflag.ContinueOnError)
+	new(connection).registerOn(known, 0)
+	cmd.Flags().VisitAll(func(f *pflag.Flag) {
+		if f.Changed && known.Lookup(f.Name) != nil {
+			given = append(given, f)
+		}
+	})
+	return given
 }
 
 // Usage returns an error with the exit code for wrong usage.

@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/client/wire"
@@ -155,13 +154,9 @@ func someKeys(first []string, total uint64) string {
 // connectionFlags returns the flags that a suggested command needs to reach the same cluster. Each
 // has a space before it.
 func connectionFlags(cmd *cobra.Command) (flags string) {
-	known := pflag.NewFlagSet("", pflag.ContinueOnError)
-	new(connection).registerOn(known, 0)
-	cmd.Flags().VisitAll(func(f *pflag.Flag) {
-		if f.Changed && known.Lookup(f.Name) != nil {
-			flags += " --" + f.Name + " " + wire.ShellQuote(f.Value.String())
-		}
-	})
+	for _, f := range ConnectionFlags(cmd) {
+		flags += " --" + f.Name + " " + wire.ShellQuote(f.Value.String())
+	}
 	return flags
 }
 

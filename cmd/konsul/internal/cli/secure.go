@@ -11,35 +11,17 @@ import (
 // Secure has the flags of a command for https.
 type Secure clientenv.TLSFlags
 
-// secureFlags are the flags of Secure, with their environment variables.
-var secureFlags = []struct {
-	name, env, doc string
-	field          func(*Secure) *string
-}{
-	{
-		"cacert", clientenv.CACertVar,
-		"file with the certificate authorities that sign the nodes' certificates (default: the system's)",
-		func(s *Secure) *string { return &s.CACert },
-	},
-	{
-		"client-cert", clientenv.ClientCertVar, "file with a client certificate, for nodes that ask for one",
-		func(s *Secure) *string { return &s.ClientCert },
-	},
-	{
-		"client-key", clientenv.ClientKeyVar, "file with the private key of that certificate",
-		func(s *Secure) *string { return &s.ClientKey },
-	},
-	{
-		"tls-server-name", clientenv.ServerNameVar, "name in the nodes' certificates, if it differs from the address",
-		func(s *Secure) *string { return &s.ServerName },
-	},
-}
-
 // Register adds the flags.
 func (s *Secure) Register(flags *pflag.FlagSet) {
-	for _, f := range secureFlags {
-		flags.StringVar(f.field(s), f.name, "", f.doc+" ["+f.env+"]")
-	}
+	flags.StringVar(&s.CACert, "cacert", "",
+		"file with the certificate authorities that sign the nodes' certificates (default: the system's) ["+
+			clientenv.CACertVar+"]")
+	flags.StringVar(&s.ClientCert, "client-cert", "",
+		"file with a client certificate, for nodes that ask for one ["+clientenv.ClientCertVar+"]")
+	flags.StringVar(&s.ClientKey, "client-key", "",
+		"file with the private key of that certificate ["+clientenv.ClientKeyVar+"]")
+	flags.StringVar(&s.ServerName, "tls-server-name", "",
+		"name in the nodes' certificates, if it differs from the address ["+clientenv.ServerNameVar+"]")
 }
 
 // Config returns the TLS settings from flags and environment; nil if there are none.
