@@ -1,6 +1,20 @@
 // Package spelling measures how similar two words are.
 package spelling
 
+// Nearest returns the first of the known words that differ least from word, or "" if all have more
+// than most differences.
+func Nearest(word string, known []string, most int) (best string) {
+	for _, k := range known {
+		if len(word) > len(k)+most { // the comparison costs the product of the lengths
+			continue
+		}
+		if d := Distance(word, k); d <= most {
+			best, most = k, d-1
+		}
+	}
+	return best
+}
+
 // Distance is the number of letters to insert, delete, replace or swap to turn a into b.
 func Distance(a, b string) int {
 	rows := make([][]int, len(a)+1)

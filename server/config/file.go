@@ -15,22 +15,22 @@ import (
 // fileLayer reads a YAML file. Unknown keys are problems: otherwise the node would silently ignore
 // a misspelt option.
 func fileLayer(path string, problems *problems) layer {
-	l := newLayer()
 	if path == "" {
-		return l
+		return nil
 	}
 	source := "file " + path
 	text, err := textfile.Read(path, textfile.Document)
 	if err != nil {
 		problems.add(source, "--config", "%v", err)
-		return l
+		return nil
 	}
 	tree, err := yamldoc.ParseMap(text)
 	if err != nil {
 		problems.add(source, "--config", "not valid YAML: %v; "+
 			"put quotes around a value that begins with a sign such as * - [ or ends with a colon", err)
-		return l
+		return nil
 	}
+	l := layer{}
 	l.flatten(tree, "", source, problems)
 	return l
 }
@@ -46,12 +46,10 @@ func (l layer) flatten(tree map[string]any, prefix, source string, problems *pro
 		v := tree[name]
 		isOption := slices.Contains(options, key)
 		isSection := slices.Contains(sections, key)
-		if !isOption && !isSection {
-			problems.add(source, key, "unknown key%s", didYouMean(key, append(options, sections...)))
-			continue
-		}
 		sub, isMap := v.(map[string]any)
 		switch {
+		case !isOption && !isSection:
+			problems.add(source, key, "unknown key%s", didYouMean(key, append(options, sections...)))
 		case isSection && v == nil: // "http:" with all its options commented out
 		case isSection && isMap:
 			l.flatten(sub, key+".", source, problems)
@@ -59,11 +57,10 @@ func (l layer) flatten(tree map[string]any, prefix, source string, problems *pro
 			problems.add(source, key, "is a section, not a value")
 		case isMap:
 			problems.add(source, key, "is a value, not a section")
-		case l.names[key] != "":
+		case l[key].source != "":
 			problems.add(source, key, "given twice, with dots and below its section: remove one")
 		default:
-			l.values[key] = cmp.Or[any](v, "")
-			l.names[key] = source
+			l[key] = entry{cmp.Or[any](v, ""), source}
 		}
 	}
 }
@@ -83,21 +80,11 @@ func optionKeys() (options, sections []string) {
 
 // didYouMean returns a suggestion if a known name is similar to an unknown one.
 func didYouMean(name string, known []string) string {
-	best := ""
-	distance := 3
+	most := 3
 	if len(name) < 8 {
-		distance = 2
+		most = 2
 	}
-	for _, k := range known {
-		if len(name) > len(k)+distance { // the comparison costs the product of the lengths
-			continue
-		}
-		d := spelling.Distance(name, k)
-		if d <= distance {
-			best = k
-			distance = d - 1
-		}
-	}
+	best := spelling.Nearest(name, known, most)
 	for _, k := range known { // the section is missing
 		if best == "" && strings.HasSuffix(k, "."+name) {
 			best = k

@@ -11,9 +11,8 @@ type Flags struct {
 }
 
 type givenFlag struct {
-	option Option
-	name   string // as written, alias or not
-	text   string
+	*flagValue
+	text string
 }
 
 // Register defines a flag for every option, and its alias, on fs. The returned Flags have the
@@ -42,24 +41,21 @@ func (f *Flags) define(fs *pflag.FlagSet, o Option, name, usage, shown string) {
 // layer returns the options of the command line. Lists may be given several times and are
 // joined. Any other option given twice is a problem, because it is ambiguous.
 func (f *Flags) layer(problems *problems) layer {
-	l := newLayer()
 	if f == nil {
-		return l
+		return nil
 	}
+	l := layer{}
 	for _, g := range f.given {
 		key := g.option.Key
 		source := "flag --" + g.name
-		before, twice := l.values[key]
-		if twice && g.option.Kind == KindList {
-			l.values[key] = before.(string) + "," + g.text
-			continue
+		switch before, twice := l[key]; {
+		case !twice:
+			l[key] = entry{g.text, source}
+		case g.option.Kind == KindList:
+			l[key] = entry{before.raw.(string) + "," + g.text, before.source}
+		default:
+			problems.add(source, key, "given twice (also as %s)", before.source)
 		}
-		if twice {
-			problems.add(source, key, "given twice (also as %s)", l.names[key])
-			continue
-		}
-		l.values[key] = g.text
-		l.names[key] = source
 	}
 	return l
 }
@@ -68,7 +64,7 @@ func (f *Flags) layer(problems *problems) layer {
 type flagValue struct {
 	flags  *Flags
 	option Option
-	name   string
+	name   string // as written, alias or not
 	shown  string // default in the help
 }
 
@@ -80,6 +76,6 @@ func (v *flagValue) Type() string { return string(v.option.Kind) }
 
 // Set records the text; Load checks it.
 func (v *flagValue) Set(text string) error {
-	v.flags.given = append(v.flags.given, givenFlag{option: v.option, name: v.name, text: text})
+	v.flags.given = append(v.flags.given, givenFlag{v, text})
 	return nil
 }

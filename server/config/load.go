@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -28,15 +29,13 @@ type Result struct {
 	sources map[string]string // option key -> "default", "file konsul.yaml", "environment KONSUL_PORT", "flag --port"
 }
 
-// layer has the options of one source: raw values by option key, and the name of each in
-// messages.
-type layer struct {
-	values map[string]any
-	names  map[string]string
-}
+// layer has the options of one source, by their keys.
+type layer map[string]entry
 
-func newLayer() layer {
-	return layer{values: map[string]any{}, names: map[string]string{}}
+// entry is the value of an option before it is parsed, and the name of its source in messages.
+type entry struct {
+	raw    any
+	source string
 }
 
 // Load merges the layers (flag over environment over file over default), parses every value and
@@ -108,31 +107,26 @@ func (in Input) fileLayer(problems *problems) layer {
 
 // merge parses the layers; a later one overrides an earlier one.
 func merge(problems *problems, layers ...layer) *Result {
-	values := map[string]any{}
-	r := &Result{Config: Default(), sources: map[string]string{}}
+	merged := layer{}
 	for _, l := range layers {
-		maps.Copy(values, l.values)
-		maps.Copy(r.sources, l.names)
+		maps.Copy(merged, l)
 	}
+	r := &Result{Config: Default(), sources: map[string]string{}}
 	for _, o := range Options() {
-		r.set(o, values[o.Key], problems)
+		e, isSet := merged[o.Key]
+		r.sources[o.Key] = cmp.Or(e.source, sourceDefault)
+		if !isSet {
+			continue
+		}
+		v, err := o.parse(e.raw)
+		if err != nil {
+			problems.add(e.source, o.Key, "%v", err)
+			continue
+		}
+		o.value(&r.Config).Set(reflect.ValueOf(v))
 	}
 	r.deriveDefaults()
 	return r
-}
-
-// set parses an option's effective value into its field.
-func (r *Result) set(o Option, raw any, problems *problems) {
-	if r.sources[o.Key] == "" {
-		r.sources[o.Key] = sourceDefault
-		return
-	}
-	v, err := o.parse(raw)
-	if err != nil {
-		problems.add(r.sources[o.Key], o.Key, "%v", err)
-		return
-	}
-	o.value(&r.Config).Set(reflect.ValueOf(v))
 }
 
 // sourceDefault is the source of options that are not set.

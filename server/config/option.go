@@ -2,6 +2,7 @@ package config
 
 import (
 	"reflect"
+	"slices"
 	"strings"
 	"time"
 
@@ -45,13 +46,12 @@ func Options() []Option {
 
 func collect(t reflect.Type, prefix string, path []int) []Option {
 	var all []Option
-	for i := range t.NumField() {
-		f := t.Field(i)
+	for f := range t.Fields() {
 		if f.Tag.Get("key") == "-" { // only programs set it
 			continue
 		}
 		key := prefix + f.Tag.Get("key")
-		at := append(append([]int(nil), path...), i)
+		at := slices.Concat(path, f.Index)
 		if f.Type.Kind() == reflect.Struct {
 			all = append(all, collect(f.Type, key+".", at)...)
 			continue
@@ -62,34 +62,22 @@ func collect(t reflect.Type, prefix string, path []int) []Option {
 			Flag:  strings.NewReplacer(".", "-", "_", "-").Replace(key),
 			Alias: f.Tag.Get("alias"),
 			Doc:   f.Tag.Get("doc"),
-			Kind:  kindOf(f.Type),
+			Kind:  kinds[f.Type],
 			field: at,
 		})
 	}
 	return all
 }
 
-func kindOf(t reflect.Type) Kind {
-	switch t {
-	case reflect.TypeFor[time.Duration]():
-		return KindDuration
-	case reflect.TypeFor[Size]():
-		return KindSize
-	case reflect.TypeFor[[]string]():
-		return KindList
-	}
-	switch t.Kind() {
-	case reflect.Bool:
-		return KindBool
-	case reflect.Int:
-		return KindInt
-	case reflect.Uint64:
-		return KindUint
-	case reflect.String:
-		return KindString
-	default:
-		panic("config: unsupported field type " + t.String())
-	}
+// kinds has the types that the field of an option may have.
+var kinds = map[reflect.Type]Kind{
+	reflect.TypeFor[string]():        KindString,
+	reflect.TypeFor[bool]():          KindBool,
+	reflect.TypeFor[int]():           KindInt,
+	reflect.TypeFor[uint64]():        KindUint,
+	reflect.TypeFor[time.Duration](): KindDuration,
+	reflect.TypeFor[Size]():          KindSize,
+	reflect.TypeFor[[]string]():      KindList,
 }
 
 // strays returns how the option treats stray characters.

@@ -1,7 +1,9 @@
 package cli
 
 import (
+	"cmp"
 	"errors"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -19,24 +21,18 @@ func flagError(cmd *cobra.Command, err error) error {
 		return cmd.RunE(cmd, words) // the command does not exist, so its flags are not known
 	}
 	switch {
-	case errors.As(err, &unknown) && unknown.GetSpecifiedShortnames() != "":
-		name, _, _ := strings.Cut(unknown.GetSpecifiedShortnames(), "=")
+	case errors.As(err, &unknown):
+		short := unknown.GetSpecifiedShortnames() // after a single dash
+		name, _, _ := strings.Cut(cmp.Or(short, unknown.GetSpecifiedName()), "=")
 		if hint := flagHint(cmd, name); hint != "" {
 			return usage(cmd, "%w; %s", err, hint)
 		}
 		if near := nearestFlag(cmd.Flags(), name); len(name) > 1 && near != "" {
 			return usage(cmd, "%w, did you mean --%s?", err, near)
 		}
-		if cmd.Name() == "put" {
+		if short != "" && cmd.Name() == "put" {
 			return usage(cmd, "%w; a value that begins with - comes after --, as in: %s KEY -- -5",
 				err, cmd.CommandPath())
-		}
-	case errors.As(err, &unknown):
-		if hint := flagHint(cmd, unknown.GetSpecifiedName()); hint != "" {
-			return usage(cmd, "%w; %s", err, hint)
-		}
-		if near := nearestFlag(cmd.Flags(), unknown.GetSpecifiedName()); near != "" {
-			return usage(cmd, "%w, did you mean --%s?", err, near)
 		}
 	case errors.As(err, &invalid) && invalid.GetFlag().Name == "since" && cmd.Name() == "save":
 		return usage(cmd, "--since %q: it must be the index of a backup, which `konsul backup inspect FILE` shows",
@@ -76,18 +72,12 @@ var kinds = map[string]string{
 // nearestFlag returns the flag that was probably meant, or "".
 func nearestFlag(flags *pflag.FlagSet, typed string) string {
 	typed = strings.ReplaceAll(strings.ToLower(typed), "_", "-")
-	best := ""
-	least := 3 // a word with more than two differences is not a typo
+	most := 2 // a word with more differences is not a typo
 	if len(typed) < 4 {
-		least = 2
+		most = 1
 	}
-	flags.VisitAll(func(f *pflag.Flag) {
-		d := spelling.Distance(typed, f.Name)
-		winsTie := d == least && best != "" && f.Name < best
-		if d < least || winsTie {
-			best = f.Name
-			least = d
-		}
-	})
-	return best
+	var names []string
+	flags.VisitAll(func(f *pflag.Flag) { names = append(names, f.Name) })
+	slices.Sort(names)
+	return spelling.Nearest(typed, names, most)
 }
