@@ -60,6 +60,9 @@ func NewKeyLine() string {
 // quote the file.
 func ReadKeyFile(path string) (*Keys, error) {
 	keys, err := readKeyFile(path)
+	if failed, ok := errors.AsType[*os.PathError](err); ok {
+		err = failed.Err // without a second path
+	}
 	if err != nil {
 		return nil, fmt.Errorf("%w %s: %w", ErrBadKeyFile, path, err)
 	}
@@ -67,15 +70,7 @@ func ReadKeyFile(path string) (*Keys, error) {
 }
 
 func readKeyFile(path string) (*Keys, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		if pathErr, ok := errors.AsType[*os.PathError](err); ok {
-			err = pathErr.Err
-		}
-		return nil, err
-	}
-	defer f.Close()
-	info, err := f.Stat()
+	info, err := os.Stat(path) // opening a named pipe would wait for a writer
 	switch {
 	case err != nil:
 		return nil, err
@@ -84,7 +79,7 @@ func readKeyFile(path string) (*Keys, error) {
 	case info.Mode().Perm()&0o022 != 0:
 		return nil, errors.New("other users can write to it: chmod 600, or 640 for a container")
 	}
-	text, err := textfile.ReadAll(f, textfile.Secret)
+	text, err := textfile.Read(path, textfile.Secret)
 	if err != nil {
 		return nil, err
 	}
