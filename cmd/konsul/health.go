@@ -43,30 +43,12 @@ func healthCommand() *cobra.Command {
 		Example: "  konsul health\n  konsul health --live\n  konsul health --http-addr 10.0.0.2:8500 --timeout 1s",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			node, err := target.find()
+			c, err := target.client(secure)
 			if err != nil {
 				return &cli.ExitError{Code: exitUsage, Err: err}
-			}
-			list := node.Addr
-			if strings.Contains(list, ",") {
-				return &cli.ExitError{
-					Code: exitUsage,
-					Err:  fmt.Errorf("health checks one node, but %s are several: choose one with --http-addr", list),
-				}
 			}
 			ctx, cancel := context.WithTimeout(cmd.Context(), timeout)
 			defer cancel()
-			trust, err := secure.Config()
-			if own := ownTLS(node.CertFile, node.KeyFile); own != nil {
-				trust = own
-			}
-			if err != nil {
-				return &cli.ExitError{Code: exitUsage, Err: err}
-			}
-			c, err := client.New(client.Config{Addresses: []string{list}, FailFast: true, TLS: trust})
-			if err != nil {
-				return &cli.ExitError{Code: exitUsage, Err: err}
-			}
 			ask, state := client.Admin.Ready, "ready"
 			if live {
 				ask, state = client.Admin.Live, "alive"
@@ -120,6 +102,21 @@ type healthTarget struct {
 	defaultFile      string // read if no configuration file is named
 }
 
+// client returns a client of the node.
+func (h healthTarget) client(secure cli.Secure) (*client.Client, error) {
+	node, findErr := h.find()
+	trust, err := secure.Config()
+	switch err := cmp.Or(findErr, err); {
+	case err != nil:
+		return nil, err
+	case strings.Contains(node.Addr, ","):
+		return nil, fmt.Errorf("health checks one node, but %s are several: choose one with --http-addr", node.Addr)
+	case node.CertFile != "":
+		trust = ownTLS(node.CertFile, node.KeyFile)
+	}
+	return client.New(client.Config{Addresses: []string{node.Addr}, FailFast: true, TLS: trust})
+}
+
 // find returns the node's endpoint. It has a certificate only for a node on this machine.
 func (h healthTarget) find() (localapi.Endpoint, error) {
 	if h.addr == "" && h.configFile != "" {
@@ -147,9 +144,6 @@ func (h healthTarget) find() (localapi.Endpoint, error) {
 // certificate, which may not have the local address, because no secret is sent. If the node
 // requires a client certificate, it gets its own.
 func ownTLS(certFile, keyFile string) *tls.Config {
-	if certFile == "" {
-		return nil
-	}
 	return &tls.Config{
 		MinVersion: tls.VersionTLS12, InsecureSkipVerify: true,
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
