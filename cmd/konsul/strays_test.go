@@ -117,6 +117,10 @@ func TestAPrefixIsUsedAsTypedOrRefused(t *testing.T) {
 			require.Regexp(t, "--prefix .* has a carriage return, or stray", stderr)
 		}
 	}
+	for _, verb := range []string{"apply", "pull"} {
+		_, _, stderr := command(t, nil, "kv", verb, dir, "--http-addr", node.URL, "--prefix", "app ")
+		require.Contains(t, stderr, "stray quotes or spaces")
+	}
 	require.Empty(t, prefixes)
 }
 

@@ -25,17 +25,23 @@ var strayInPrefix = regexp.MustCompile("\r|/[\\s\"'`]+$|^[\"'`].*[\"'`]$")
 // for a command with a persistent hook of its own, so no command may have one.
 func cleanFlags(cmd *cobra.Command, _ []string) (failure error) {
 	cmd.Flags().Visit(func(f *pflag.Flag) {
-		if err := cleanFlag(f); err != nil {
+		if err := cleanFlag(cmd, f); err != nil {
 			failure = usage(cmd, "--%s %w", f.Name, err)
 		}
 	})
 	return failure
 }
 
-func cleanFlag(f *pflag.Flag) error {
+// hasStrays also refuses a final space if the command adds a slash: "app " would be "app /".
+func hasStrays(cmd *cobra.Command, prefix string) bool {
+	addsSlash := cmd.Name() == "apply" || cmd.Name() == "pull"
+	return strayInPrefix.MatchString(prefix) || (addsSlash && strings.HasSuffix(prefix, " "))
+}
+
+func cleanFlag(cmd *cobra.Command, f *pflag.Flag) error {
 	kind := setting.Plain
 	switch {
-	case f.Name == "prefix" && strayInPrefix.MatchString(f.Value.String()):
+	case f.Name == "prefix" && hasStrays(cmd, f.Value.String()):
 		return fmt.Errorf("%q has a carriage return, or stray quotes or spaces: remove them; "+
 			"if a folder has such quotes or spaces in its name, end the prefix with a slash", f.Value)
 	case pathFlag.MatchString(f.Name):
