@@ -31,6 +31,22 @@ import (
 	"github.com/neogan74/konsul/raftstore/raftstoretest"
 )
 
+// A leader of the first format would refuse the forwarded command.
+func TestAStatedNameWithAJoinerNeedsFormat7(t *testing.T) {
+	for format, want := range map[uint32]error{logformat.First: raftstore.ErrNotReady, logformat.V7: nil} {
+		bubble.Test(t, func(t *testing.T) {
+			c := raftstoretest.NewInFormat(t, format, 3)
+			p := raftstore.Own("test", raftstoretest.Set("k", "v"))
+			p.StatedName = "می\u200cشود"
+			for _, n := range c.Nodes {
+				if _, err := n.Store.Apply(t.Context(), p); !errors.Is(err, want) {
+					t.Errorf("format %d: %v, want %v", format, err, want)
+				}
+			}
+		})
+	}
+}
+
 func TestLimitsAreCheckedBeforeAnythingIsDone(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := raftstoretest.New(t, 1)

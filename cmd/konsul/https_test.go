@@ -292,6 +292,7 @@ func TestCertificateCommands(t *testing.T) {
 	require.Equal(t, 0, code, stderr)
 	code, _, _ = command(t, nil, "tls", "cert", "../node1", "-o", dir)
 	require.Equal(t, 2, code)
+	exits(t, "tls cert node2 --days 200000 -o "+dir, 2, "at most 100000")
 	n, _ := launch(t, nil, "--data-dir="+t.TempDir(),
 		"--tls-cert-file="+filepath.Join(dir, "node1.pem"), "--tls-key-file="+filepath.Join(dir, "me-key.pem"))
 	require.Equal(t, 2, n.wait(), "a key that does not belong to the certificate")

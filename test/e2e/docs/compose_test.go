@@ -166,6 +166,9 @@ func newProject(t *testing.T) *project {
 	p := &project{shell: startComposeShell(t), blocks: parsePage(guide, read(t, guide)).blocks}
 	// The page writes .env and secrets beside the compose files, so it needs a copy of them.
 	p.mustRun(`cp -R "$CHECKOUT/deploy" "$CHECKOUT/docker-compose.yml" .; use_compose "$PWD"`)
+	// This proxy refuses all connections, so a fault that ignores the endpoint cannot reach Amazon.
+	p.mustRun(`sed -i 's|^    AWS_REGION:$|&\n    HTTPS_PROXY: http://127.0.0.1:0|' deploy/compose.secure.yml; ` +
+		`grep -q HTTPS_PROXY deploy/compose.secure.yml`)
 
 	// Containers reach this machine at the address of Docker's bridge.
 	bridge, err := net.InterfaceByName("docker0")
