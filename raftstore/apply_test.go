@@ -34,15 +34,16 @@ import (
 // A leader of the first format would refuse the forwarded command.
 func TestAStatedNameWithAJoinerNeedsFormat7(t *testing.T) {
 	for format, want := range map[uint32]error{logformat.First: raftstore.ErrNotReady, logformat.V7: nil} {
-		bubble.Test(t, func(t *testing.T) {
-			c := raftstoretest.NewInFormat(t, format, 3)
-			p := raftstore.Own("test", raftstoretest.Set("k", "v"))
-			p.StatedName = "می\u200cشود"
-			for _, n := range c.Nodes {
-				if _, err := n.Store.Apply(t.Context(), p); !errors.Is(err, want) {
-					t.Errorf("format %d: %v, want %v", format, err, want)
+		t.Run(fmt.Sprint(format), func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				p := raftstore.Own("test", raftstoretest.Set("k", "v"))
+				p.StatedName = "می\u200cشود"
+				for _, n := range raftstoretest.NewInFormat(t, format, 3).Nodes {
+					if _, err := n.Store.Apply(t.Context(), p); !errors.Is(err, want) {
+						t.Errorf("%v, want %v", err, want)
+					}
 				}
-			}
+			})
 		})
 	}
 }

@@ -1,14 +1,15 @@
 package apicall
 
 import (
+	"net/url"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 )
 
-// An address stays the same when it is printed and read again.
+// A request to an accepted address goes to its host and its path. Go may escape the path.
 func FuzzAddress(f *testing.F) {
-	for _, text := range []string{"node", " node:1\r", "::1", "fe80::1%eth0", "https://[::1]:1/konsul/", "a:b@c"} {
+	for _, text := range []string{"node", " node:1\r", "::1", "fe80::1%eth0", "https://[::1]:1/konsul/", "a:b@c", "a/[b]"} {
 		f.Add(text)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
@@ -16,8 +17,9 @@ func FuzzAddress(f *testing.F) {
 		if err != nil {
 			return
 		}
-		again, err := parseAddress(u.String(), "http")
+		again, err := url.Parse(u.String())
 		require.NoError(t, err)
-		require.Equal(t, u, again)
+		require.NotEmpty(t, again.Hostname())
+		require.Equal(t, u, &url.URL{Scheme: again.Scheme, Host: again.Host, Path: again.Path})
 	})
 }
