@@ -108,6 +108,7 @@ func (p *put) readBody(r *api.Request) error {
 // isEnvelope reports whether a body is a JSON object with the field value. It may have fields that
 // the envelope does not have only if unknownFields is set.
 func isEnvelope(body []byte, unknownFields bool) bool {
+	body, _ = api.TextOf(body) // other bytes are no envelope
 	if jsontext.Value(body).Kind() != '{' {
 		return false
 	}
@@ -128,7 +129,8 @@ func isEnvelope(body []byte, unknownFields bool) bool {
 
 // decode reads an envelope. Its fields may repeat the parameters, but not contradict them.
 func (p *put) decode(r *api.Request) (err error) {
-	if err := r.DecodeText(); err != nil {
+	r.Body, err = api.TextOf(r.Body)
+	if err != nil {
 		return err
 	}
 	query := *p

@@ -1,6 +1,7 @@
 package api_test
 
 import (
+	"net/http"
 	"strings"
 	"testing"
 
@@ -27,6 +28,11 @@ func TestABodyOfJSONMayHaveEveryFormOfText(t *testing.T) {
 		latin1 := "\ufeff" + strings.Replace(doc, "é", "\xe9", 1)
 		a := s.Post(path, latin1).Want(400, "bad_request")
 		require.Regexp(t, "line 1.*save it as UTF-8", a.String("error"))
+	}
+	// With curl's default content type, an envelope must not become the value and lose its cas.
+	for _, body := range testkit.TextForms(`{"value":"x","cas":0}`) {
+		s.Do(http.MethodPut, "/kv/a", body, "Content-Type", "application/x-www-form-urlencoded").Want(400)
+		s.Do(http.MethodPost, "/kv/a", body, "Content-Type", "application/x-www-form-urlencoded").Want(409)
 	}
 	s.Post("/import", "").Want(400, "bad_request")
 	s.Post("/import", "{}").Want(200)
