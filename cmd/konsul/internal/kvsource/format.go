@@ -17,8 +17,9 @@ import (
 // not mean, and --prune would delete the real ones.
 
 var (
-	// assignment matches a line of a .env, .properties, .ini or .toml file.
-	assignment = regexp.MustCompile(`(?m)^(export +)?[\w.-]+[ \t]*=`)
+	// assignment matches a line of a .env, .properties, .ini or .toml file. Only the first one may
+	// be indented, because a later one could be a part of a value.
+	assignment = regexp.MustCompile(`(?m)(^|\A\s+)(export +)?[\w.-]+[ \t]*=`)
 
 	errEtcdDump = errors.New("it is a dump of etcd, which an apply does not read; " +
 		"`konsul import` reads the output of `etcdctl get \"\" --prefix -w json`")
@@ -38,7 +39,7 @@ func checkYAML(name string, text []byte) error {
 		return nil
 	}
 	return fmt.Errorf("line %d: an apply reads YAML and JSON, and not the format NAME=VALUE; "+
-		"write NAME: VALUE, or put a name with = in quotes", 1+bytes.Count(text[:at[0]], []byte("\n")))
+		"write NAME: VALUE, or put a name with = in quotes", 1+bytes.Count(text[:at[1]], []byte("\n")))
 }
 
 // isEtcdDump reports whether a document is from `etcdctl get` with -w json or -w fields. A filter

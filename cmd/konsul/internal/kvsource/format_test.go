@@ -44,6 +44,7 @@ func TestOtherFormatsAreRefusedByName(t *testing.T) {
 		{"a.toml", "[a]\nb = 'secret'", `format ".toml"`},
 		{"-", "a=secret: b", "line 1: an apply reads YAML and JSON, and not the format NAME=VALUE"},
 		{"-", "# a\r\nexport A_B=secret\r\n", "line 2: an apply reads"},
+		{"-", "\n  A=\"secret: b\"", "line 2: an apply reads"},
 		{"settings", "[a]\nb.c = secret", "line 2: an apply reads"},
 	} {
 		_, err := readNamed(t, c.name, c.text)

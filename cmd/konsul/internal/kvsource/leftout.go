@@ -40,7 +40,9 @@ func parsePattern(typed, prefix string) (pattern, error) {
 	switch {
 	case strings.HasPrefix(text, "!"):
 		return nil, fmt.Errorf("--exclude %q: exceptions with ! are not supported; use a narrower pattern", text)
-	case strings.HasPrefix(text, prefix):
+	case strings.Count(text, ",") > strings.Count(text, `\,`):
+		return nil, fmt.Errorf(`--exclude %q has a comma; repeat the flag for each pattern, or write \,`, text)
+	case strings.HasPrefix(text, prefix) && prefix != "/":
 		return nil, fmt.Errorf("--exclude %q begins with the prefix; write only the part of the key after it, "+
 			"or begin with / if that part repeats the prefix", text)
 	case len(p) == 1:

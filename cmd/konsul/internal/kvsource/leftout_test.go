@@ -83,10 +83,14 @@ func TestExcludeMatchesAsInGitignore(t *testing.T) {
 			require.Equal(t, len(want) > 0, len(keys.Excluded) > 0, pattern)
 		}
 	}
-	for _, pattern := range []string{"", "/", ".", "[a", "*[", `a\`, "a//b", "../a", "!a", "p/a", "a\r", "a ", "'a'"} {
+	for _, pattern := range []string{"", "/", ".", "[a", "*[", `a\`, "a//b", "../a", "!a", "p/a", "a\r", "a ", "'a'",
+		"a,b"} {
 		_, err := Read(dir, nil, Options{Prefix: "p/", Exclude: []string{pattern}})
 		require.ErrorContains(t, err, "--exclude", pattern)
 	}
+	keys, err := Read(directoryWith(t, "a,b", "c", "d"), nil, Options{Prefix: "/", Exclude: []string{`a\,b`, "/c"}})
+	require.NoError(t, err)
+	require.Equal(t, []string{"/a,b", "/c"}, keys.Excluded)
 }
 
 // A search that tried every position of each ** would not end.
