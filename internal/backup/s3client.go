@@ -79,8 +79,8 @@ func newS3Client(dial dialFunc) (*s3Client, error) {
 func trimAWSVariables() {
 	for _, pair := range os.Environ() {
 		name, value, _ := strings.Cut(pair, "=")
-		if strings.HasPrefix(name, "AWS_") {
-			_ = os.Setenv(name, setting.Trim(value)) // the name is valid
+		if clean := setting.Trim(value); clean != value && strings.HasPrefix(name, "AWS_") {
+			_ = os.Setenv(name, clean) // the name is valid
 		}
 	}
 }
