@@ -90,7 +90,7 @@ func Addresses(flag string) ([]string, error) {
 	if flag != "" {
 		name = "--http-addr"
 	}
-	addresses, err := setting.List(cmp.Or(flag, os.Getenv(AddrVar)))
+	addresses, err := setting.Plain.List(cmp.Or(flag, os.Getenv(AddrVar)))
 	for _, address := range addresses {
 		err = cmp.Or(err, apicall.CheckAddress(address))
 	}

@@ -5,6 +5,7 @@ package main
 import (
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
 
 	"github.com/spf13/cobra"
@@ -118,8 +119,14 @@ func TestAPrefixIsUsedAsTypedOrRefused(t *testing.T) {
 		}
 	}
 	for _, verb := range []string{"apply", "pull"} {
-		_, _, stderr := command(t, nil, "kv", verb, dir, "--http-addr", node.URL, "--prefix", "app ")
-		require.Contains(t, stderr, "stray quotes or spaces")
+		for _, prefix := range []string{"app ", "app\t", " app/", "“app”"} {
+			_, _, stderr := command(t, nil, "kv", verb, dir, "--http-addr", node.URL, "--prefix", prefix)
+			require.Contains(t, stderr, "stray quotes or spaces")
+		}
+	}
+	for _, line := range []string{"kv copy a/", "kv move a/", "kv pull --prefix a/", "export", "backup save"} {
+		_, _, stderr := command(t, nil, append(strings.Fields(line), "--http-addr", node.URL, dir+"/b\r")...)
+		require.Contains(t, stderr, "ends with a carriage return", line)
 	}
 	require.Empty(t, prefixes)
 }

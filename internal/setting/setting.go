@@ -21,6 +21,7 @@ type Kind int
 // under it. The cleaned value would silently select other data.
 const (
 	Plain Kind = iota // stray characters are removed
+	Word              // they are removed, and what could separate two values is refused
 	Name              // they are refused
 	Path              // they are refused, and so is a leading ~
 )
@@ -33,14 +34,17 @@ func (k Kind) Clean(text string) (string, error) {
 	if exact, ok := enclosed(value, "`"); ok {
 		return exact, nil
 	}
+	strict := k == Name || k == Path
 	var problem string
 	switch {
-	case strings.ContainsAny(value, "\r\n"), k != Plain && strings.ContainsAny(text, "\r\n"):
+	case strings.ContainsAny(value, "\r\n"), strict && strings.ContainsAny(text, "\r\n"):
 		problem = "has a carriage return (as in a file from Windows) or a line break: remove it"
-	case strings.Trim(value, quotes) != value, k != Plain && value != trimSpace(text):
+	case strings.Trim(value, quotes) != value, strict && value != trimSpace(text):
 		problem = "begins or ends with a quote that would be part of the value: remove the quotes"
-	case k != Plain && value != text:
+	case strict && value != text:
 		problem = "begins or ends with a space or an invisible character: remove it"
+	case k == Word && strings.ContainsAny(value, " \t,;"):
+		problem = "looks like several values: write a list with commas, or a YAML list with one in each item"
 	case k == Path && strings.HasPrefix(value, "~"):
 		problem = "begins with ~, which only a shell expands: write the full path"
 	default:
@@ -61,12 +65,12 @@ func (k Kind) Format(value string) string {
 }
 
 // List returns the cleaned items of a list with commas. Quotes may enclose the list or its items.
-func List(text string) ([]string, error) { return Items(strings.Split(Trim(text), ",")) }
+func (k Kind) List(text string) ([]string, error) { return k.Items(strings.Split(Trim(text), ",")) }
 
 // Items cleans the items of a list. It drops empty ones, because templates leave trailing commas.
-func Items(items []string) (list []string, _ error) {
+func (k Kind) Items(items []string) (list []string, _ error) {
 	for _, item := range items {
-		value, err := Plain.Clean(item)
+		value, err := k.Clean(item)
 		if err != nil {
 			return nil, fmt.Errorf("has an item that %w", err)
 		}

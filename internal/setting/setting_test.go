@@ -24,19 +24,19 @@ func FuzzClean(f *testing.F) {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		for _, kind := range []setting.Kind{setting.Plain, setting.Name, setting.Path} {
+		for _, kind := range []setting.Kind{setting.Plain, setting.Word, setting.Name, setting.Path} {
 			again, err := kind.Clean(kind.Format(text))
 			require.NoError(t, err)
 			require.Equal(t, text, again, "every value can be written")
 			got, err := kind.Clean(text)
-			if err == nil && kind != setting.Plain && !strings.Contains(text, "`") {
+			if err == nil && (kind == setting.Name || kind == setting.Path) && !strings.Contains(text, "`") {
 				require.Equal(t, text, got, "a name or a path is never changed")
 			}
 		}
 		if strings.Contains(text, "`") {
 			return
 		}
-		list, _ := setting.List(text)
+		list, _ := setting.Plain.List(text)
 		for _, item := range list {
 			require.NotEmpty(t, item)
 			require.Equal(t, strings.Trim(item, " \t\r\n\"'"), item)

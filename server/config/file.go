@@ -2,6 +2,7 @@ package config
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -26,8 +27,11 @@ func fileLayer(path string, problems *problems) layer {
 	}
 	tree, err := yamldoc.ParseMap(text)
 	if err != nil {
-		problems.add(source, "--config", "not valid YAML: %v; "+
-			"put quotes around a value that begins with a sign such as * - [ or ends with a colon", err)
+		if !errors.As(err, new(*yamldoc.LineError)) { // the library's errors have no advice
+			err = fmt.Errorf("%w; put quotes around a value that begins with a sign such as * - [ "+
+				"or ends with a colon", err)
+		}
+		problems.add(source, "--config", "not valid YAML: %v", err)
 		return nil
 	}
 	l := layer{}

@@ -87,6 +87,8 @@ func (o Option) strays() setting.Kind {
 		return setting.Path
 	case o.Key == "node.name":
 		return setting.Name
+	case o.Key == "persistence.history_exclude": // two prefixes in one item would exclude nothing
+		return setting.Word
 	}
 	return setting.Plain
 }

@@ -3,7 +3,6 @@ package config
 import (
 	"errors"
 	"fmt"
-	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -17,7 +16,7 @@ import (
 // the option and the layer.
 func (o Option) parse(raw any) (any, error) {
 	if o.Kind == KindList {
-		return parseList(raw)
+		return parseList(raw, o.strays())
 	}
 	if _, err := parseString(raw); err != nil && o.Kind == KindString {
 		return nil, err
@@ -67,15 +66,12 @@ func parseBool(s string) (bool, error) {
 	return false, fmt.Errorf("%q is not true or false", s)
 }
 
-// otherList matches lists such as "[a/, b/]" and "a/ b/". As prefixes, they would match no key.
-var otherList = regexp.MustCompile(`^\[.*\]$|\S/(;|\s+[^\s,])`)
-
 // parseList accepts a YAML list or text separated by commas.
-func parseList(raw any) (list []string, err error) {
+func parseList(raw any, strays setting.Kind) (list []string, err error) {
 	switch v := raw.(type) {
 	case string:
-		list, err = setting.List(v)
-		if otherList.MatchString(strings.Join(list, ",")) {
+		list, err = strays.List(v)
+		if text := setting.Trim(v); strings.HasPrefix(text, "[") && strings.HasSuffix(text, "]") {
 			err = fmt.Errorf("%q is not a list like a,b: use only commas, or write a YAML list in the file", v)
 		}
 		return list, err
@@ -87,7 +83,7 @@ func parseList(raw any) (list []string, err error) {
 			}
 			list = append(list, s)
 		}
-		return setting.Items(list)
+		return strays.Items(list)
 	}
 	return nil, fmt.Errorf("%v is not a list", raw)
 }

@@ -65,11 +65,15 @@ func TestAListOfPrefixesIsReadAsMeantOrRefused(t *testing.T) {
 		r := mustLoad(t, "", []string{"KONSUL_HISTORY_EXCLUDE=" + text})
 		require.Equal(t, []string{"a/", "b/"}, r.Persistence.HistoryExclude, text)
 	}
-	for _, text := range []string{`"a/,b/`, `["a/","b/"]`, "[a/, b/]", "a/ b/", "a/;b/", "a/\nb/", "a/ # secrets"} {
+	for _, text := range []string{`"a/,b/`, `["a/","b/"]`, "[a/, b/]", "a/ b/", "a/;b/", "a/\nb/", "a/ # x", "a b"} {
 		_, err := load(t, "", []string{"KONSUL_HISTORY_EXCLUDE=" + text})
 		require.ErrorContains(t, err, "persistence.history_exclude (", text)
 	}
-	r := mustLoad(t, "persistence.history_exclude: ['\"a/\"', '`\"b `', 'c/ d,e', ~f/]", nil)
+	for _, item := range []string{"a/, b/", "a/,b/", "a/ b/"} {
+		_, err := load(t, "persistence.history_exclude:\n- "+item, nil)
+		require.ErrorContains(t, err, "looks like several values", item)
+	}
+	r := mustLoad(t, "persistence.history_exclude: ['\"a/\"', '`\"b `', '`c/ d,e`', ~f/]", nil)
 	require.Equal(t, []string{"a/", `"b `, "c/ d,e", "~f/"}, r.Persistence.HistoryExclude)
 }
 
@@ -142,4 +146,12 @@ func FuzzFile(f *testing.F) {
 		require.NoError(t, r.Print(&printed))
 		require.Equal(t, r.Config, mustLoad(t, printed.String(), nil).Config)
 	})
+}
+
+func TestOnlyAnErrorOfSyntaxGetsAdviceAboutQuotes(t *testing.T) {
+	_, err := load(t, "dns:\n  addr: [::1]:53\n", nil)
+	require.ErrorContains(t, err, "put quotes")
+	_, err = load(t, "log.level: info\nlog.level: debug\n", nil)
+	require.ErrorContains(t, err, "already defined")
+	require.NotContains(t, err.Error(), "put quotes")
 }

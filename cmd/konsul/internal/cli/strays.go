@@ -3,6 +3,7 @@ package cli
 import (
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -19,11 +20,18 @@ var (
 
 // strayInPrefix matches a CR, white space or quotes after the last slash, and a pair of quotes
 // around the whole prefix. Other spaces and quotes may be part of a folder's name.
-var strayInPrefix = regexp.MustCompile("\r|/[\\s\"'`]+$|^[\"'`].*[\"'`]$")
+var strayInPrefix = regexp.MustCompile("\r|/[\\s\"'`”’]+$|^[\"'`“„‘].*[\"'`”“’]$")
+
+// createsOperand has the commands that create their last operand: a file, a directory or keys. In
+// a script from Windows, that word gets the CR of its line.
+var createsOperand = []string{"copy", "debug", "export", "keygen", "move", "pull", "save"}
 
 // cleanFlags removes or refuses the stray characters in the settings of a command. Cobra skips it
 // for a command with a persistent hook of its own, so no command may have one.
-func cleanFlags(cmd *cobra.Command, _ []string) (failure error) {
+func cleanFlags(cmd *cobra.Command, args []string) (failure error) {
+	if slices.Contains(createsOperand, cmd.Name()) && len(args) > 0 && strings.HasSuffix(args[len(args)-1], "\r") {
+		return usage(cmd, "%q ends with a carriage return, as in a file from Windows: remove it", args[len(args)-1])
+	}
 	cmd.Flags().Visit(func(f *pflag.Flag) {
 		if err := cleanFlag(cmd, f); err != nil {
 			failure = usage(cmd, "--%s %w", f.Name, err)
@@ -32,10 +40,11 @@ func cleanFlags(cmd *cobra.Command, _ []string) (failure error) {
 	return failure
 }
 
-// hasStrays also refuses a final space if the command adds a slash: "app " would be "app /".
+// hasStrays also refuses white space at either end if the command adds a slash, and so takes the
+// prefix for a folder: "app " would be "app /".
 func hasStrays(cmd *cobra.Command, prefix string) bool {
 	addsSlash := cmd.Name() == "apply" || cmd.Name() == "pull"
-	return strayInPrefix.MatchString(prefix) || (addsSlash && strings.HasSuffix(prefix, " "))
+	return strayInPrefix.MatchString(prefix) || (addsSlash && prefix != strings.TrimSpace(prefix))
 }
 
 func cleanFlag(cmd *cobra.Command, f *pflag.Flag) error {
@@ -52,7 +61,7 @@ func cleanFlag(cmd *cobra.Command, f *pflag.Flag) error {
 		return nil
 	}
 	if list, ok := f.Value.(pflag.SliceValue); ok {
-		items, err := setting.List(strings.Join(list.GetSlice(), ","))
+		items, err := kind.List(strings.Join(list.GetSlice(), ","))
 		if err != nil {
 			return err
 		}
