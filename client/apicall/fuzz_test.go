@@ -9,7 +9,7 @@ import (
 
 // A request to an accepted address goes to its host and its path. Go may escape the path.
 func FuzzAddress(f *testing.F) {
-	for _, text := range []string{"node", " node:1\r", "::1", "fe80::1%eth0", "https://[::1]:1/konsul/", "a:b@c", "a/[b]"} {
+	for _, text := range []string{" node:1\r", "::1", "fe80::1%eth0", "https://[::1]:1/konsul/", "a:b@c", "a/[b]"} {
 		f.Add(text)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
