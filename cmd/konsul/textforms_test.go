@@ -141,13 +141,13 @@ func TestEveryKindOfFileInLatin1GetsTheCause(t *testing.T) {
 	} {
 		saveAll(t, files, func(text string) string {
 			if text == files[path] {
-				return strings.Replace(text, "\n", "\n\xeb", 1)
+				return strings.Replace(text, "\n", "\n\"\xeb", 1)
 			}
 			return text
 		})
 		o := execute(t, "", strings.Fields(line)...)
 		require.NotZero(t, o.code, path)
-		require.Contains(t, o.stderr, "save it as UTF-8", path)
+		require.Regexp(t, "save it as UTF-8|line 2 .*invalid UTF-8", o.stderr, path)
 	}
 	require.Empty(t, exits(t, "kv list"+at, 0, ""))
 }

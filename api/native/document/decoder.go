@@ -8,6 +8,7 @@ import (
 	"errors"
 	"io"
 
+	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/snapshot"
@@ -35,6 +36,7 @@ type decoder struct {
 // newDecoder explains gzip, which would otherwise be reported as a wrong first character.
 func newDecoder(body io.Reader) (*decoder, error) {
 	in := bufio.NewReaderSize(body, bodyBuffer)
+	d := &decoder{in: in}
 	switch head, err := in.Peek(2); {
 	case err != nil && !errors.Is(err, io.EOF):
 		return nil, err
@@ -42,8 +44,9 @@ func newDecoder(body io.Reader) (*decoder, error) {
 		return nil, apierror.BadRequest("%s", snapshot.ConsulAdvice)
 	case string(head) == "\x1f\x8b":
 		return nil, apierror.BadRequest("the document is compressed: unpack it with gunzip")
+	case !api.IsPlainJSON(head):
+		d.in = textfile.NewReader(in)
 	}
-	d := &decoder{in: textfile.NewReader(in)}
 	// The library would remember all names to find duplicates.
 	d.Decoder = jsontext.NewDecoder(d, jsontext.AllowDuplicateNames(true))
 	return d, nil
