@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"strings"
+	"regexp"
 	"testing"
 	"testing/iotest"
 
@@ -45,7 +46,8 @@ func FuzzImportSource(f *testing.F) {
 		default:
 			require.True(t, json.Valid(output), "%s", output)
 			require.Equal(t, max(x.count-1, 0), bytes.Count(output, []byte("\n")))
-			require.Equal(t, x.count-source.leased.count, bytes.Count(output, []byte(`"value"`)))
+			keys := regexp.MustCompile(`(?m)^(\{"kv_base64":\{)?,?"`).FindAll(output, -1)
+			require.Len(t, keys, x.count-source.leased.count)
 		}
 	})
 }

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"strconv"
+	"unicode/utf8"
 
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/client/wire"
@@ -43,7 +44,7 @@ type invalidExportError struct{ error }
 
 // Read implements io.Reader.
 func (x *translator) Read(p []byte) (int, error) {
-	for x.next != nil && (x.held || x.out.Len() == 0) {
+	for x.next != nil && (x.held || x.out.Len() < len(p)) {
 		x.records.Next()
 		if err := x.next(); err != nil {
 			return 0, invalidExportError{err}
@@ -82,6 +83,10 @@ func malformed(what string, err error) error {
 	return fmt.Errorf("%s: %s", what, jsonProblem(err))
 }
 
+// maxPlainValue bounds a value that is sent as a string. The node reads that faster than an object,
+// but escapes can take six bytes for one.
+const maxPlainValue = 4 << 10
+
 func (x *translator) write(key, value []byte, flags uint64) {
 	line := x.out.AvailableBuffer()
 	if x.hasKeys {
@@ -89,9 +94,13 @@ func (x *translator) write(key, value []byte, flags uint64) {
 	}
 	x.hasKeys = true
 	line = base64.StdEncoding.AppendEncode(append(line, '"'), key)
-	line = base64.StdEncoding.AppendEncode(append(line, `":{"encoding":"base64","value":"`...), value)
-	line = strconv.AppendUint(append(line, `","flags":`...), flags, 10)
-	x.out.Write(append(line, '}'))
+	if flags == 0 && len(value) <= maxPlainValue && utf8.Valid(value) {
+		line, _ = jsontext.AppendQuote(append(line, `":`...), value) // it is valid
+	} else {
+		line = base64.StdEncoding.AppendEncode(append(line, `":{"encoding":"base64","value":"`...), value)
+		line = append(strconv.AppendUint(append(line, `","flags":`...), flags, 10), '}')
+	}
+	x.out.Write(line)
 }
 
 // end completes the document, if the input ends here.
