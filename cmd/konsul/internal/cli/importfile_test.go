@@ -5,8 +5,8 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
-	"strings"
 	"regexp"
+	"strings"
 	"testing"
 	"testing/iotest"
 
