@@ -287,6 +287,9 @@ func parseAddress(text, scheme string) (*url.URL, error) {
 		full = scheme + "://" + full
 	}
 	u, err := url.Parse(full)
+	if err == nil { // Go accepts some zones of IPv6 that it cannot read once it has printed them
+		_, err = url.Parse(u.String())
+	}
 	isHTTP := err == nil && (u.Scheme == "http" || u.Scheme == "https")
 	if !isHTTP || u.Hostname() == "" {
 		return nil, fmt.Errorf("address %q is not host, host:port or http(s)://host:port/path", text)

@@ -12,6 +12,7 @@ func FuzzAddress(f *testing.F) {
 	for _, text := range []string{" node:1\r", "::1", "fe80::1%eth0", "https://[::1]:1/konsul/", "a:b@c", "a/[b]"} {
 		f.Add(text)
 	}
+	f.Add("::1%\xdd")
 	f.Fuzz(func(t *testing.T, text string) {
 		u, err := parseAddress(text, "http")
 		if err != nil {
