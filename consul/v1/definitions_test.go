@@ -284,12 +284,13 @@ func FuzzDefinitions(f *testing.F) {
 	for text, want := range badDefinitions {
 		f.Add(strings.ReplaceAll(text, "|", "\n"), strings.HasPrefix(want, "x.json"))
 	}
+	f.Add("# Zo\xeb", false)
 	f.Fuzz(func(t *testing.T, text string, isJSON bool) {
 		dir, name := t.TempDir(), map[bool]string{false: "x.hcl", true: "x.json"}[isJSON]
 		require.NoError(t, os.WriteFile(filepath.Join(dir, name), []byte(text[:min(len(text), 512<<10)]), 0o600))
 		d, err := v1.LoadDefinitions(dir, false)
 		if err != nil {
-			require.Regexp(t, `^.x\.(hcl|json):[1-9]\d*: `, strings.TrimPrefix(err.Error(), dir))
+			require.Regexp(t, `^(read )?.x\.(hcl|json):( line )?[1-9]\d*: `, strings.Replace(err.Error(), dir, "", 1))
 			return
 		}
 		for _, in := range d.Instances {
