@@ -16,7 +16,7 @@ import (
 
 const (
 	// refreshBefore is how long before their expiry credentials are replaced. Otherwise they could
-	// expire while a request is under way.
+	// expire during a request.
 	refreshBefore = 5 * time.Minute
 	// credentialsTimeout bounds the wait for credentials. The SDK kills a credential_process after
 	// a minute, but then waits without a limit for the children of that process.
