@@ -88,7 +88,7 @@ func (a *aging) start(ctx context.Context, name string, bucketEnv []string) (sys
 		if a.cfg.etcdClient == nil {
 			return nil, errors.New("this command has no etcd client: use `make bench`")
 		}
-		return startEtcd(ctx, &a.cfg, dir, false)
+		return startEtcd(ctx, &a.cfg, dir, name)
 	}
 	return nil, fmt.Errorf("unknown system %q: -h lists the systems", name)
 }

@@ -17,6 +17,8 @@ type dataset struct {
 	compressible bool
 	// list makes each operation a list of all keys.
 	list bool
+	// padding follows keyPrefix in the keys that fill writes.
+	padding string
 }
 
 // dataset returns the keys that the options describe.

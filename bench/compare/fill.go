@@ -55,7 +55,7 @@ func fill(ctx context.Context, set filler, most int, d dataset) error {
 	const streams = 4
 	keys := int(d.keys)
 	valueSize := d.valueSize
-	batch := max(1, min(most, 800_000/(valueSize+50)))
+	batch := max(1, min(most, 800_000/(valueSize+len(d.padding)+50)))
 	begin := time.Now()
 	var wg sync.WaitGroup
 	errs := make([]error, streams)
@@ -66,7 +66,7 @@ func fill(ctx context.Context, set filler, most int, d dataset) error {
 				var names []string
 				var values [][]byte
 				for k := from; k < min(from+batch, keys); k++ {
-					names = append(names, benchKey(int(d.first)+k))
+					names = append(names, fmt.Sprintf("%s%s%010d", keyPrefix, d.padding, int(d.first)+k))
 					value := randomValue(rnd, valueSize)
 					if d.compressible {
 						clear(value[valueSize/16:])
@@ -99,14 +99,14 @@ func preload(ctx context.Context, d dataset, s system) error {
 	most := 128 // etcd's limit for a transaction
 	switch s := s.(type) {
 	case *konsul:
-		most = 1000
+		most, d.padding = 1000, s.padding
 		var err error
 		set, err = konsulFiller(s.leader)
 		if err != nil {
 			return err
 		}
 	case *etcd:
-		set = etcdFiller(s.leader)
+		set, d.padding = etcdFiller(s.leader), s.padding
 	}
 	return fill(ctx, set, most, d)
 }

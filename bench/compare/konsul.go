@@ -28,6 +28,8 @@ type konsul struct {
 	management string
 	// unbatched is set for an old build whose POST /bulk is missing, or takes only JSON.
 	unbatched bool
+	// padding follows keyPrefix in the keys.
+	padding string
 }
 
 // konsuls are the kinds of Konsul clusters.
@@ -38,9 +40,11 @@ var konsuls = map[string]struct {
 	before bool
 	// single sends each operation as one HTTP request, without the Go client.
 	single bool
+	api    loadgen.API
 }{
 	"konsul":             {number: 1},
-	"konsul-v1":          {number: 5, single: true},
+	"konsul-v1":          {number: 5, single: true, api: loadgen.ConsulAPI},
+	"konsul-before-v1":   {number: 31, before: true, single: true, api: loadgen.ConsulAPI},
 	"konsul-before":      {number: 6, before: true},
 	withBackup:           {number: 9, single: true},
 	"konsul-http":        {number: 10, single: true},
@@ -62,7 +66,7 @@ func startKonsul(ctx context.Context, cfg *config, dir, kind string, secure bool
 	if err != nil {
 		return nil, err
 	}
-	k := &konsul{about: output(binary, "version"), kind: kind}
+	k := &konsul{about: output(binary, "version"), kind: kind, padding: cfg.padding()}
 	hosts := hostsOf(cfg.network, konsuls[kind].number, cfg.size(), secure)
 	if err := checkFree(hosts, "8500"); err != nil {
 		return nil, err
@@ -191,24 +195,39 @@ func (k *konsul) find(ctx context.Context) error {
 func (k *konsul) name() string    { return k.kind + k.suffix() }
 func (k *konsul) version() string { return k.about }
 
-func (k *konsul) connect(addresses []string, options clientOptions) (_ Target, err error) {
+func (k *konsul) connect(addresses []string, options clientOptions) (Target, error) {
+	c, err := client.New(client.Config{Addresses: addresses, TLS: k.tls, Token: k.token,
+		DisableBatching: k.unbatched, AutoIdempotency: options.idempotent})
+	if err != nil {
+		return nil, err
+	}
 	t := &loadgen.HTTPTarget{
-		Addresses: addresses,
-		Prefix:    keyPrefix,
-		Stale:     options.stale,
-		Consul:    k.kind == "konsul-v1",
-		TLS:       k.tls,
-		Token:     k.token,
+		Addresses:  addresses,
+		Prefix:     keyPrefix + k.padding,
+		Stale:      options.stale,
+		API:        konsuls[k.kind].api,
+		Connection: options.connection,
+		TLS:        k.tls,
+		Token:      k.token,
 	}
 	if !konsuls[k.kind].single {
-		t.Client, err = client.New(client.Config{Addresses: addresses, TLS: k.tls, Token: k.token,
-			DisableBatching: k.unbatched, AutoIdempotency: options.idempotent})
+		t.Client = c
 	}
-	return konsulTarget{t}, err
+	return konsulTarget{t, c}, nil
 }
 
 // konsulTarget adds the operations that need the Go client.
-type konsulTarget struct{ *loadgen.HTTPTarget }
+type konsulTarget struct {
+	*loadgen.HTTPTarget
+	// watcher has the watches, also if the load is single requests.
+	watcher *client.Client
+}
+
+// Close implements Target.
+func (t konsulTarget) Close() error {
+	t.watcher.CloseIdleConnections()
+	return t.HTTPTarget.Close()
+}
 
 // Swap implements Target.
 func (t konsulTarget) Swap(ctx context.Context, key, index uint64, value []byte) (uint64, error) {
@@ -224,7 +243,7 @@ func (t konsulTarget) Swap(ctx context.Context, key, index uint64, value []byte)
 // WatchKey implements Target.
 func (t konsulTarget) WatchKey(ctx context.Context, key uint64, started func(), received func(events int)) error {
 	options := client.WatchOptions{Key: t.KeyName(key), OnStart: func(uint64) { started() }}
-	for change, err := range t.Client.Watch(ctx, options) {
+	for change, err := range t.watcher.Watch(ctx, options) {
 		if err != nil {
 			return err
 		}
@@ -252,7 +271,7 @@ func (t konsulTarget) HoldLock(ctx context.Context, key string, ttl time.Duratio
 func (k *konsul) load() string {
 	switch {
 	case konsuls[k.kind].single:
-		return "single HTTP requests, one connection for each caller"
+		return singleRequests
 	case k.unbatched:
 		return sharedClient + ", without batching"
 	}

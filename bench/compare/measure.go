@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -40,6 +41,8 @@ type measurement struct {
 	Memory memory `json:"memory"`
 	// Written is the mean of the bytes that the members wrote to the disk; 0 for reads.
 	Written float64 `json:"written_bytes_per_op,omitzero"`
+	// WritesPerSec is the rate that the writer of a list has achieved.
+	WritesPerSec float64 `json:"writer_ops_per_s,omitzero"`
 	// Members has the figures of each process, in the order of their start.
 	Members []member `json:"members"`
 	// Maintenance is nil unless the workload is long.
@@ -53,16 +56,20 @@ type member struct {
 }
 
 func (m measurement) String() string {
-	return fmt.Sprintf("%-13s %-14s %4d callers  #%d  %8.0f ops/s  %6.1f us of servers' CPU per op  "+
+	s := fmt.Sprintf("%-18s %-14s %4d callers  #%d  %8.0f ops/s  %6.1f us of servers' CPU per op  "+
 		"p99 %d us  %d MB  %d failed",
 		m.System, m.Workload, m.Clients, m.Repetition, m.OpsPerSec, m.ServerCPU, m.P99, m.Memory.Resident/1e6, m.Failed)
+	if rate := workloads[m.Workload].writer.rate; rate > 0 {
+		s += fmt.Sprintf("  %.0f of %d writes/s", m.WritesPerSec, rate)
+	}
+	return s
 }
 
 // measureWorkload runs the measurements of a workload. The systems alternate within each
 // repetition, and so does the first one, so that changes in the machine's speed affect both.
 func measureWorkload(ctx context.Context, cfg *config, running []system, name string) (all []measurement, err error) {
 	w := workloads[name]
-	systems := slices.DeleteFunc(slices.Clone(running), func(s system) bool { return !w.runsOn(s) })
+	systems := slices.DeleteFunc(slices.Clone(running), func(s system) bool { return !cfg.runs(s.name(), name) })
 	if err := w.own.write(ctx, systems); err != nil {
 		return nil, err
 	}
@@ -128,11 +135,14 @@ type trial struct {
 	addresses           []string
 	workload            string
 	clients, repetition int
+	// writes counts the writes beside the load; nil if the workload has no writer.
+	writes *atomic.Int64
 }
 
 // measure connects, warms the system up, and measures it.
 func (t trial) measure(ctx context.Context, cfg *config) (m measurement, err error) {
 	w := workloads[t.workload]
+	w.connection = cfg.connection
 	target, err := t.system.connect(t.addresses, w.clientOptions)
 	if err != nil {
 		return measurement{}, err
@@ -151,6 +161,19 @@ func (t trial) measure(ctx context.Context, cfg *config) (m measurement, err err
 	if w.watched {
 		stop := watchAll(ctx, target, w.own)
 		defer func() { err = errors.Join(err, stop(m.Succeeded)) }()
+	}
+	if w.writer.rate > 0 {
+		// The writer is another program, so it does not share the client of the load.
+		other, failed := t.system.connect(t.addresses, clientOptions{})
+		if failed != nil {
+			return measurement{}, failed
+		}
+		t.writes = new(atomic.Int64)
+		stop := w.writer.start(ctx, other, w.own, t.writes)
+		defer func() {
+			err = errors.Join(err, stop(), other.Close())
+			awaitQuiet(ctx, func() []time.Duration { return cpuOfEach(t.system) })
+		}()
 	}
 	if cfg.warmup > 0 {
 		if _, err := loadgen.Run(ctx, load); err != nil {
@@ -179,6 +202,7 @@ func (t trial) run(ctx context.Context, load loadgen.Config) (measurement, error
 	others := cpuOfOthers(s, t.all)
 	written, _ := bytesWritten(s) // 0 where the kernel does not count them
 	own := ownCPU()
+	writesPerSec := rateFromNow(t.writes)
 	begin := time.Now()
 	r, maintained, err := t.generate(ctx, load)
 	if err := cmp.Or(err, ctx.Err(), s.running()); err != nil {
@@ -205,6 +229,8 @@ func (t trial) run(ctx context.Context, load loadgen.Config) (measurement, error
 		AtLeader:    t.addresses[0] == s.members(0)[0],
 		Memory:      largestMemory(s),
 		Maintenance: maintained,
+
+		WritesPerSec: writesPerSec(),
 	}
 	used := cpuOfEach(s)
 	if load.Workload != loadgen.WorkloadGet {
@@ -218,6 +244,15 @@ func (t trial) run(ctx context.Context, load loadgen.Config) (measurement, error
 		m.Members = append(m.Members, member{cpu, memoryOf(s.pids()[i])})
 	}
 	return m, nil
+}
+
+// rateFromNow returns a function for the growth of a counter in a second. A nil counter has none.
+func rateFromNow(counter *atomic.Int64) func() float64 {
+	if counter == nil {
+		return func() float64 { return 0 }
+	}
+	first, begin := counter.Load(), time.Now()
+	return func() float64 { return float64(counter.Load()-first) / time.Since(begin).Seconds() }
 }
 
 // generate runs the load. For a long workload it also returns the system's maintenance.

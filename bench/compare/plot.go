@@ -33,7 +33,8 @@ var (
 	panelTitles = map[string]string{"put": "Puts a second", "get": "Linearizable gets a second"}
 	lineTitles  = map[string]string{
 		"konsul":      "Konsul, Go client",
-		"konsul-http": "Konsul, single HTTP requests",
+		"konsul-http": "Konsul, HTTP",
+		etcdGateway:   "etcd, HTTP",
 		"etcd":        "etcd, Go client",
 	}
 )

@@ -42,15 +42,30 @@ func medians(all []measurement, system, workload string, clients int) (m measure
 	return m, true
 }
 
-// bases are the systems that each one is compared with: the other product, the other build, and the
-// same one without TLS and authentication or with its native API.
-var bases = map[string][]string{
-	"konsul":             {"etcd", "konsul-before"},
-	"konsul-http":        {"etcd", "konsul-before-http"},
-	"konsul-v1":          {"konsul-http", "konsul"},
-	"konsul-secure":      {"konsul", "etcd-secure", "konsul-before-secure"},
-	"konsul-http-secure": {"konsul-http", "etcd-secure", "konsul-before-http-secure"},
-	"etcd-secure":        {"etcd"},
+// pairs are the tables of ratios, in the order of the report. Plain HTTP is first, because most
+// programs use it.
+var pairs = []struct{ system, base string }{
+	{"konsul-http", "etcd-http"},
+	{"konsul-http", "etcd"},
+	{"konsul-http-secure", "etcd-http-secure"},
+	{"konsul-http-secure", "etcd-secure"},
+	{"konsul-v1", "etcd-http"},
+	{"konsul-v1", "etcd"},
+	{"konsul-v1-secure", "etcd-http-secure"},
+	{"konsul", "etcd"},
+	{"konsul-secure", "etcd-secure"},
+	// the other build
+	{"konsul-http", "konsul-before-http"},
+	{"konsul-http-secure", "konsul-before-http-secure"},
+	{"konsul-v1", "konsul-before-v1"},
+	{"konsul", "konsul-before"},
+	{"konsul-secure", "konsul-before-secure"},
+	// the cost of Consul's API, and of TLS and authentication
+	{"konsul-v1", "konsul-http"},
+	{"konsul-v1", "konsul"},
+	{"konsul-http-secure", "konsul-http"},
+	{"konsul-secure", "konsul"},
+	{"etcd-secure", "etcd"},
 }
 
 // figure selects one number of a measurement.
@@ -104,18 +119,17 @@ func middle[T cmp.Ordered](values []T) T {
 func report(cfg *config, systems []system, all []measurement) error {
 	var b bytes.Buffer
 	describe(&b, cfg, systems)
-	for _, s := range systems {
-		for _, base := range bases[s.name()] {
-			ratioTable(&b, cfg, all, s.name(), base)
-		}
-	}
+	ratioTables(&b, cfg, all)
 	medianTable(&b, cfg, systems, all)
+	missedWrites(&b, all)
 	maintenanceTable(&b, cfg, all)
 	if cfg.idle > 0 {
 		idleTable(&b, cfg, systems)
 	}
 	if cfg.plotFile != "" {
-		if err := os.WriteFile(cfg.plotFile, plot(cfg, systems, all), 0o644); err != nil {
+		brief := func(s system) bool { return slices.Contains(cfg.brief, s.name()) }
+		plotted := slices.DeleteFunc(slices.Clone(systems), brief)
+		if err := os.WriteFile(cfg.plotFile, plot(cfg, plotted, all), 0o644); err != nil {
 			return err
 		}
 	}
@@ -138,6 +152,8 @@ func report(cfg *config, systems []system, all []measurement) error {
 		"versions":     versions,
 		"cpus":         runtime.NumCPU(),
 		"value_size":   cfg.valueSize,
+		"key_length":   cfg.keyLength,
+		"connection":   cfg.connection,
 		"keys":         cfg.keys,
 		"seconds":      cfg.duration.Seconds(),
 		"measurements": all,
@@ -157,6 +173,7 @@ func describe(w io.Writer, cfg *config, systems []system) {
 	fmt.Fprintf(w,
 		"\n%d members each, %d processors for the servers and the load, %d keys with values of %d bytes, %d x %s.\n",
 		cfg.size(), runtime.NumCPU(), cfg.keys, cfg.valueSize, cfg.repetitions, cfg.duration)
+	fmt.Fprintf(w, "A key has %d bytes. The connections of single requests: %s.\n", cfg.keyLength, cfg.connection)
 	if cfg.roundTrip > 0 {
 		fmt.Fprintf(w, "A proxy adds %s to each round trip between members.\n", cfg.roundTrip)
 	}
@@ -165,9 +182,28 @@ func describe(w io.Writer, cfg *config, systems []system) {
 	}
 }
 
+func ratioTables(w io.Writer, cfg *config, all []measurement) {
+	for _, p := range pairs {
+		ratioTable(w, cfg, all, p.system, p.base)
+	}
+}
+
+// missedWrites names the measurements in which the lists had fewer writes beside them than planned.
+func missedWrites(w io.Writer, all []measurement) {
+	for _, m := range all {
+		if planned := workloads[m.Workload].writer; planned.missed(m.WritesPerSec) {
+			fmt.Fprintf(w, "\n**The writer missed its rate** in %s, repetition %d, on `%s`: %.0f of %d a second.\n",
+				m.Workload, m.Repetition, m.System, m.WritesPerSec, planned.rate)
+		}
+	}
+}
+
 // ratioTable prints the ratios of a system to a base, if both were measured.
 func ratioTable(w io.Writer, cfg *config, all []measurement, system, base string) {
-	if !slices.ContainsFunc(all, func(m measurement) bool { return m.System == base }) {
+	measured := func(name string) bool {
+		return slices.ContainsFunc(all, func(m measurement) bool { return m.System == name })
+	}
+	if !measured(system) || !measured(base) {
 		return
 	}
 	fmt.Fprintf(w, "\n`%s` / `%s`, the median of the pairs (the lowest to the highest):\n\n", system, base)
@@ -175,7 +211,7 @@ func ratioTable(w io.Writer, cfg *config, all []measurement, system, base string
 	fmt.Fprintln(w, "|---|--:|--:|--:|--:|--:|--:|")
 	for _, name := range cfg.workloads {
 		for _, clients := range cfg.clientsOf(name) {
-			if repetitions(all, system, name, clients) == nil {
+			if repetitions(all, system, name, clients) == nil || repetitions(all, base, name, clients) == nil {
 				continue
 			}
 			fmt.Fprintf(w, "| %s | %d |", name, clients)
@@ -212,6 +248,9 @@ func medianTable(w io.Writer, cfg *config, systems []system, all []measurement) 
 func idleTable(w io.Writer, cfg *config, systems []system) {
 	fmt.Fprintf(w, "\n| after %s without load | resident MB | anonymous MB |\n|---|--:|--:|\n", cfg.idle)
 	for _, s := range systems {
+		if s.running() != nil {
+			continue // the last workload has not used it
+		}
 		m := largestMemory(s)
 		fmt.Fprintf(w, "| %s | %d | %d |\n", s.name(), m.Resident/1e6, m.Anonymous/1e6)
 	}

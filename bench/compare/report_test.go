@@ -1,7 +1,10 @@
 package compare
 
 import (
+	"context"
 	"encoding/xml"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -49,6 +52,50 @@ func TestTheTableHasMediansAndRatios(t *testing.T) {
 	require.Contains(t, b.String(), "| put | 64 | konsul | 400 | 30.0 | 0.0 | 1.50 | 2.00 | 0.00 | 60 | 0 | 0 | 3 |")
 }
 
+func TestTheTablesOfPlainHTTPAreFirst(t *testing.T) {
+	cfg, err := parse(nil)
+	require.NoError(t, err)
+	var all []measurement
+	for _, name := range cfg.systems {
+		all = append(all, measurement{System: name, Workload: "put", Clients: 64, OpsPerSec: 1})
+	}
+	var b strings.Builder
+	ratioTables(&b, cfg, all)
+	require.Equal(t, []string{
+		"`konsul-http` / `etcd-http`", "`konsul-http` / `etcd`", "`konsul-http-secure` / `etcd-secure`",
+		"`konsul` / `etcd`", "`konsul-http-secure` / `konsul-http`", "`etcd-secure` / `etcd`",
+	}, regexp.MustCompile("`.*` / `.*`").FindAllString(b.String(), -1))
+}
+
+func TestSystemsGetTheWorkloadsThatTheyCanSend(t *testing.T) {
+	cfg, err := parse(nil)
+	require.NoError(t, err)
+	for workload, want := range map[string]string{
+		"get":         "konsul-http etcd-http etcd konsul konsul-http-secure etcd-secure",
+		"list-churn":  "konsul-http etcd-http etcd konsul",
+		"put-watched": "konsul-http etcd konsul",
+		"txn":         "etcd konsul",
+	} {
+		got := slices.DeleteFunc(slices.Clone(cfg.systems), func(s string) bool { return !cfg.runs(s, workload) })
+		require.Equal(t, strings.Fields(want), got, workload)
+	}
+	cfg, err = parse([]string{"-systems", "etcd-secure"})
+	require.NoError(t, err)
+	require.True(t, cfg.runs("etcd-secure", "list"), "a system that the user names gets all workloads")
+}
+
+func TestKeysHaveTheRequestedLength(t *testing.T) {
+	cfg, err := parse([]string{"-key-length", "300"})
+	require.NoError(t, err)
+	var filled string
+	set := func(_ context.Context, keys []string, _ [][]byte) error { filled = keys[0]; return nil }
+	require.NoError(t, fill(t.Context(), set, 1, dataset{keys: 1, padding: cfg.padding()}))
+	require.Len(t, filled, 300)
+	target, err := (&etcd{gateway: true, padding: cfg.padding()}).connect(nil, clientOptions{})
+	require.NoError(t, err)
+	require.Equal(t, filled, target.(gatewayTarget).KeyName(0))
+}
+
 func TestClientsBeginAtTheLeaderAndTurn(t *testing.T) {
 	addresses := []string{"b", "c", "a"}
 	for _, s := range []system{&konsul{addresses: addresses, leader: "c"}, &etcd{addresses: addresses, leader: "c"}} {
@@ -83,6 +130,10 @@ func TestBadFlagsAreErrors(t *testing.T) {
 		{"-repetitions", "0"},
 		{"-keys", "0"},
 		{"-workloads", "x"},
+		{"-key-length", "15"},
+		{"-key-length", "4097"},
+		{"-connection", "x"},
+		{"-connection", "http2", "-systems", "etcd-http"},
 		{"-nope"},
 	} {
 		if _, err := parse(args); err == nil {

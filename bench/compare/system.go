@@ -63,14 +63,26 @@ type system interface {
 // members is the size of a cluster, unless the flag -members sets another.
 const members = 3
 
-// sharedClient describes the default load in the report.
-const sharedClient = "all callers share one official Go client"
+// The descriptions of the load in the report.
+const (
+	sharedClient   = "all callers share one official Go client"
+	singleRequests = "single HTTP requests"
+)
 
 // keyPrefix precedes all keys of the load.
 const keyPrefix = "bench/"
 
+// shortestKey is the length of keyPrefix and the ten digits of a key.
+const shortestKey = len(keyPrefix) + 10
+
 // secureSuffix ends the name of a system with TLS and authentication.
 const secureSuffix = "-secure"
+
+// sendsSingle reports whether the named system gets each operation as one HTTP request.
+func sendsSingle(name string) bool {
+	kind := strings.TrimSuffix(name, secureSuffix)
+	return kind == etcdGateway || konsuls[kind].single
+}
 
 // hostsOf returns the addresses of the members of a system.
 func hostsOf(network, number, members int, secure bool) (hosts []string) {
@@ -247,10 +259,10 @@ func startAll(ctx context.Context, cfg *config) (all []system, err error) {
 		var s system
 		kind, secure := strings.CutSuffix(name, secureSuffix)
 		switch kind {
-		case "konsul", "konsul-http", "konsul-v1", "konsul-before", "konsul-before-http":
+		case "konsul", "konsul-http", "konsul-v1", "konsul-before", "konsul-before-http", "konsul-before-v1":
 			s, err = startKonsul(ctx, cfg, filepath.Join(dir, name), kind, secure, cfg.konsulSettings...)
-		case "etcd":
-			if cfg.etcdClient == nil {
+		case "etcd", etcdGateway:
+			if cfg.etcdClient == nil && kind != etcdGateway {
 				fmt.Fprintf(os.Stderr, "skipping %s: this command has no etcd client; use `make bench`\n", name)
 				continue
 			}
@@ -258,7 +270,7 @@ func startAll(ctx context.Context, cfg *config) (all []system, err error) {
 				fmt.Fprintf(os.Stderr, "skipping %s: etcd is not on the PATH; use `make bench`\n", name)
 				continue
 			}
-			s, err = startEtcd(ctx, cfg, filepath.Join(dir, name), secure)
+			s, err = startEtcd(ctx, cfg, filepath.Join(dir, name), name)
 		default:
 			err = fmt.Errorf("unknown system %q: -h lists the systems", name)
 		}

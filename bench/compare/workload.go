@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
@@ -27,6 +29,8 @@ type workload struct {
 	watched bool
 	// long makes a measurement last long enough for snapshots and garbage collection.
 	long bool
+	// writer changes the keys of own during the load, unless it is zero.
+	writer writer
 }
 
 // clientOptions are the differences from a client's default settings.
@@ -34,6 +38,8 @@ type clientOptions struct {
 	stale bool
 	// idempotent sets AutoIdempotency. etcd has no such setting.
 	idempotent bool
+	// connection applies to single requests only.
+	connection loadgen.Connection
 }
 
 var workloads = map[string]workload{
@@ -42,10 +48,11 @@ var workloads = map[string]workload{
 	"get-stale": {kind: loadgen.WorkloadGet, clientOptions: clientOptions{stale: true}},
 	"mixed":     {kind: loadgen.WorkloadMixed},
 
-	"list": {kind: loadgen.WorkloadGet,
-		own: dataset{first: 9_100_000_000, keys: loadgen.ListSize, valueSize: 256, versions: 1, list: true}},
-	"list-versions": {kind: loadgen.WorkloadGet,
-		own: dataset{first: 9_200_000_000, keys: loadgen.ListSize, valueSize: 256, versions: 41, list: true}},
+	"list":          {kind: loadgen.WorkloadGet, own: listed(9_100_000_000, 1)},
+	"list-versions": {kind: loadgen.WorkloadGet, own: listed(9_200_000_000, 41)},
+	"list-written":  {kind: loadgen.WorkloadGet, own: listed(9_300_000_000, 1), writer: writer{rate: 200}},
+	"list-churn":    {kind: loadgen.WorkloadGet, own: listed(9_400_000_000, 1), writer: writer{rate: 200, churn: true}},
+	"list-flooded":  {kind: loadgen.WorkloadGet, own: listed(9_500_000_000, 1), writer: writer{rate: 2000}},
 
 	"txn": {kind: loadgen.WorkloadPut, callers: 64, alone: true, txn: true,
 		own: dataset{keys: 1024, valueSize: 2 << 10}},
@@ -61,12 +68,24 @@ var workloads = map[string]workload{
 		clientOptions: clientOptions{idempotent: true}},
 }
 
-// runsOn reports whether the system gets the workload. Single requests cannot send some workloads,
-// and omit a long one to save time.
-func (w workload) runsOn(s system) bool {
-	k, ok := s.(*konsul)
-	needsClient := w.txn || w.watched || w.idempotent || w.long
-	return !ok || !needsClient || !konsuls[k.kind].single
+// listed returns the keys of a list.
+func listed(first uint64, versions int) dataset {
+	return dataset{first: first, keys: loadgen.ListSize, valueSize: 256, versions: versions, list: true}
+}
+
+// runs reports whether a system gets a workload. Single requests cannot send some workloads, and
+// omit a long one to save time.
+func (c *config) runs(system, workload string) bool {
+	w := workloads[workload]
+	switch {
+	case slices.Contains(c.brief, system):
+		return workload == "put" || workload == "get"
+	case w.watched:
+		return !strings.HasPrefix(system, etcdGateway)
+	case w.txn, w.idempotent, w.long:
+		return !sendsSingle(system)
+	}
+	return true
 }
 
 // ErrCompareFailed is the error of a Swap whose key has another index.

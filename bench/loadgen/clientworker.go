@@ -20,6 +20,8 @@ func (w clientWorker) Do(ctx context.Context, op *Op) (err error) {
 	switch op.Kind {
 	case Put:
 		_, err = t.Client.Put(ctx, key, op.Value)
+	case Delete:
+		_, err = t.Client.Delete(ctx, key)
 	case Batch:
 		items := make(map[string][]byte, len(op.Items))
 		for _, item := range op.Items {

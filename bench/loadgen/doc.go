@@ -40,7 +40,8 @@
 // Without it, each operation is one HTTP request on the worker's own connection. That measures the
 // servers, so the generator takes as little of their CPU as it can. The client of net/http passes
 // each request through two goroutines of the connection. HTTPWorker sends a request with one system
-// call, and net/http only reads the response, in the same goroutine.
+// call, and net/http only reads the response, in the same goroutine. HTTPTarget.Connection selects
+// a connection for each request instead, or HTTP/2 with the client of net/http.
 //
 // # Trade-offs
 //

@@ -12,7 +12,7 @@ import (
 	"github.com/neogan74/konsul/client"
 )
 
-// HTTPTarget is a Konsul cluster.
+// HTTPTarget is a Konsul cluster, or the JSON gateway of an etcd cluster.
 type HTTPTarget struct {
 	// Client sends the operations of all workers, as in an application. If it is nil, each worker
 	// sends single requests on its own connection. These workers are spread over the addresses, and
@@ -29,11 +29,27 @@ type HTTPTarget struct {
 	Prefix string
 	// Stale reads locally instead of linearizably.
 	Stale bool
-	// Consul sends puts and gets to /v1/kv. It has no effect with Client.
-	Consul bool
+	// API and Connection describe the single requests. They have no effect with Client.
+	API        API
+	Connection Connection
 	// Timeout bounds an operation (see the package's trade-offs); 0 = 10 s. Client has its own.
 	Timeout time.Duration
+
+	http2 sharedTransport
 }
+
+// Connection is the way in which single requests use connections.
+type Connection string
+
+// The ways to use connections. The zero value means KeepAlive.
+const (
+	// KeepAlive gives each worker one connection of HTTP/1.1.
+	KeepAlive Connection = "keep-alive"
+	// PerRequest opens a connection of HTTP/1.1 for each request, as a call of curl does.
+	PerRequest Connection = "per-request"
+	// HTTP2 lets all workers share the client of net/http. It needs https.
+	HTTP2 Connection = "http2"
+)
 
 const defaultHTTPTimeout = 10 * time.Second
 
@@ -42,8 +58,11 @@ func (t *HTTPTarget) KeyName(key uint64) string {
 	return fmt.Sprintf("%s%010d", t.Prefix, key)
 }
 
-// Close closes the idle connections of Client.
+// Close closes the idle connections that the workers share.
 func (t *HTTPTarget) Close() error {
+	if t.Connection == HTTP2 {
+		t.http2.get(t.TLS).CloseIdleConnections()
+	}
 	if t.Client != nil {
 		t.Client.CloseIdleConnections()
 	}
@@ -59,10 +78,14 @@ func (t *HTTPTarget) NewWorker(ctx context.Context, id int) (Worker, error) {
 	if len(t.Addresses) == 0 {
 		return nil, errors.New("no addresses")
 	}
-	w := &HTTPWorker{target: t, ctx: ctx, timeout: t.Timeout, next: id % len(t.Addresses)}
-	if w.timeout <= 0 {
-		w.timeout = defaultHTTPTimeout
+	first, timeout := id%len(t.Addresses), t.Timeout
+	if timeout <= 0 {
+		timeout = defaultHTTPTimeout
 	}
+	if t.Connection == HTTP2 {
+		return http2Worker{t, t.Addresses[first], timeout}, nil
+	}
+	w := &HTTPWorker{target: t, ctx: ctx, timeout: timeout, next: first}
 	var errs []error
 	for range t.Addresses {
 		err := w.connect()
@@ -100,50 +123,4 @@ func withPort(u *url.URL, port string) string {
 		port = u.Port()
 	}
 	return net.JoinHostPort(u.Hostname(), port)
-}
-
-// appendRequest appends the request of an operation to b. A get requests the raw value, as a client
-// that needs only the value would do; it is also the cheapest for both sides.
-func (t *HTTPTarget) appendRequest(b []byte, address *url.URL, op *Op) []byte {
-	head := " HTTP/1.1\r\nHost: " + address.Host + "\r\n"
-	if t.Token != "" {
-		head += "Authorization: Bearer " + t.Token + "\r\n"
-	}
-	path, stale := "/kv/", "&consistency=stale"
-	if t.Consul {
-		path, stale = "/v1/kv/", "&stale"
-	}
-	switch op.Kind {
-	case Put:
-		return fmt.Appendf(b, "PUT %s%s%s%sContent-Type: application/octet-stream\r\nContent-Length: %d\r\n\r\n%s",
-			address.Path, path, t.KeyName(op.Key), head, len(op.Value), op.Value)
-	case Batch:
-		body := t.batchBody(op.Items)
-		return fmt.Appendf(b, "POST %s/batch/set%sContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s",
-			address.Path, head, len(body), body)
-	}
-	target := path + t.KeyName(op.Key) + "?raw=true"
-	switch {
-	case op.Kind == List && t.Consul:
-		target = path + ListPrefix(t.KeyName(op.Key)) + "?recurse"
-	case op.Kind == List:
-		target = "/kv?values=true&prefix=" + ListPrefix(t.KeyName(op.Key))
-	}
-	if t.Stale {
-		target += stale
-	}
-	return fmt.Appendf(b, "GET %s%s%s\r\n", address.Path, target, head)
-}
-
-// batchBody returns the JSON of a batch. Keys and values need no escaping, because of the
-// characters allowed in Prefix and used in values.
-func (t *HTTPTarget) batchBody(items []Item) []byte {
-	body := []byte(`{"items":{`)
-	for i, item := range items {
-		if i > 0 {
-			body = append(body, ',')
-		}
-		body = fmt.Appendf(body, `"%s":"%s"`, t.KeyName(item.Key), item.Value)
-	}
-	return append(body, "}}"...)
 }

@@ -3,7 +3,7 @@ package loadgen
 import (
 	"bufio"
 	"context"
-	"encoding/json"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -11,12 +11,11 @@ import (
 	"net/http"
 	"net/url"
 	"os"
-	"strconv"
 	"sync"
 	"time"
 )
 
-// HTTPWorker is one connection to a Konsul node.
+// HTTPWorker is one connection to a member.
 type HTTPWorker struct {
 	target  *HTTPTarget
 	ctx     context.Context
@@ -47,51 +46,48 @@ func (w *HTTPWorker) Do(_ context.Context, op *Op) error {
 	if _, err := w.conn.Write(w.request); err != nil {
 		return w.broken(err)
 	}
-	resp, err := w.receive()
+	resp, err := w.receive(op)
 	if err != nil {
 		return w.broken(err)
 	}
 	if w.reader.Buffered() > 0 {
 		return w.broken(errors.New("bytes after the end of the response"))
 	}
-	if resp.Close {
+	switch {
+	case w.target.Connection == PerRequest:
+		w.abort()
+		w.next = (w.next + len(w.target.Addresses) - 1) % len(w.target.Addresses) // the same member
+	case resp.Close:
 		w.disconnect()
 	}
-	if resp.StatusCode >= 300 {
-		return resp.failure()
-	}
-	return nil
-}
-
-// response is an HTTP response whose body has been read.
-type response struct {
-	*http.Response
-	start []byte // of the body of a failure
+	return resp.failure
 }
 
 // receive reads one complete response.
-func (w *HTTPWorker) receive() (response, error) {
-	var r response
+func (w *HTTPWorker) receive(op *Op) (response, error) {
 	for {
-		var err error
-		r.Response, err = http.ReadResponse(w.reader, nil)
+		r, err := http.ReadResponse(w.reader, nil)
 		if err != nil {
-			return r, err
+			return response{}, err
 		}
 		if r.StatusCode >= 200 {
-			break
+			return w.target.read(r, op)
 		}
 		// 100 Continue, 103 Early Hints: the real response follows.
 	}
-	if r.StatusCode >= 300 {
-		var err error
-		r.start, err = io.ReadAll(io.LimitReader(r.Body, 4096))
-		if err != nil {
-			return r, err
-		}
+}
+
+// abort ends the connection with a reset. An orderly close would keep the port in TIME_WAIT for a
+// minute, and a connection for each request would use up all ports within seconds.
+func (w *HTTPWorker) abort() {
+	conn := w.conn
+	if secured, ok := conn.(*tls.Conn); ok {
+		conn = secured.NetConn()
 	}
-	_, err := io.Copy(io.Discard, r.Body)
-	return r, err
+	if tcp, ok := conn.(*net.TCPConn); ok {
+		_ = tcp.SetLinger(0) // fails on a closed connection only
+	}
+	w.disconnect()
 }
 
 // Close ends the connection.
@@ -161,10 +157,15 @@ func (w *HTTPWorker) disconnect() {
 // broken closes the connection. It is unknown whether a put was applied.
 func (w *HTTPWorker) broken(err error) error {
 	w.disconnect()
+	return transportError(err)
+}
+
+// transportError gives a code to the failure of a request that has no complete response.
+func transportError(err error) error {
 	code := "malformed_answer"
 	var network net.Error
 	switch {
-	case errors.Is(err, os.ErrDeadlineExceeded):
+	case errors.Is(err, os.ErrDeadlineExceeded), errors.Is(err, context.DeadlineExceeded):
 		code = "timeout"
 	case errors.As(err, &network), errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
 		code = "connection_lost"
@@ -176,7 +177,8 @@ func (w *HTTPWorker) broken(err error) error {
 type HTTPError struct {
 	// Status is the HTTP status; 0 = no response.
 	Status int
-	// Code is the server's code, or unreachable, connection_lost, timeout or malformed_answer.
+	// Code is the server's code, or unreachable, connection_lost, timeout, malformed_answer or
+	// short_list.
 	Code  string
 	cause error
 }
@@ -192,11 +194,3 @@ func (e *HTTPError) Error() string {
 func (e *HTTPError) ErrorCode() string { return e.Code }
 
 func (e *HTTPError) Unwrap() error { return e.cause }
-
-func (r *response) failure() error {
-	var body struct{ Code string }
-	if json.Unmarshal(r.start, &body) != nil || body.Code == "" {
-		body.Code = "http_" + strconv.Itoa(r.StatusCode)
-	}
-	return &HTTPError{Status: r.StatusCode, Code: body.Code}
-}

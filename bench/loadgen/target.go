@@ -16,6 +16,7 @@ const (
 	Put
 	Batch // an atomic put of many keys
 	List  // a read of all keys with the ListPrefix of Op.Key, and of their values
+	Delete
 	kinds
 )
 
@@ -25,6 +26,8 @@ const ListSize = 1000
 // ListPrefix returns the prefix that the name of a key shares with ListSize-1 others.
 func ListPrefix(name string) string { return name[:len(name)-len("000")] }
 
+func (k Kind) reads() bool { return k == Get || k == List }
+
 func (k Kind) String() string {
 	switch k {
 	case Put:
@@ -33,6 +36,8 @@ func (k Kind) String() string {
 		return "batch"
 	case List:
 		return "list"
+	case Delete:
+		return "delete"
 	default:
 		return "get"
 	}
