@@ -7,7 +7,6 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"os"
-	"strings"
 	"sync"
 	"time"
 
@@ -19,8 +18,8 @@ import (
 // filler writes keys with their values in one request.
 type filler func(ctx context.Context, keys []string, values [][]byte) error
 
-func konsulFiller(address string) (filler, error) {
-	c, err := client.New(client.Config{Addresses: []string{address}})
+func konsulFiller(a access, address string) (filler, error) {
+	c, err := client.New(client.Config{Addresses: []string{address}, TLS: a.tls, Token: a.token})
 	return func(ctx context.Context, keys []string, values [][]byte) error {
 		items := make(map[string][]byte, len(keys))
 		for i, key := range keys {
@@ -31,14 +30,13 @@ func konsulFiller(address string) (filler, error) {
 	}, err
 }
 
-func etcdFiller(address string) filler {
-	c := &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 64}}
-	return func(_ context.Context, keys []string, values [][]byte) error {
+func etcdFiller(a access, address string) filler {
+	return func(ctx context.Context, keys []string, values [][]byte) error {
 		puts := make([]any, len(keys))
 		for i, key := range keys {
 			puts[i] = map[string]any{"requestPut": map[string][]byte{"key": []byte(key), "value": values[i]}}
 		}
-		return post(c, "http://"+address+"/v3/kv/txn", map[string]any{"success": puts}, nil)
+		return a.request(ctx, http.MethodPost, a.scheme()+address+"/v3/kv/txn", map[string]any{"success": puts}, nil)
 	}
 }
 
@@ -92,27 +90,27 @@ func fill(ctx context.Context, set filler, most int, d dataset) error {
 
 // preload writes every key of d once.
 func preload(ctx context.Context, d dataset, s system) error {
-	if strings.HasSuffix(s.name(), secureSuffix) {
-		return putEach(ctx, d, s, s.members(0)[:1], randomValues(d.valueSize))
-	}
 	var set filler
 	most := 128 // etcd's limit for a transaction
 	switch s := s.(type) {
 	case *konsul:
 		most, d.padding = 1000, s.padding
 		var err error
-		set, err = konsulFiller(s.leader)
+		set, err = konsulFiller(s.access, s.leader)
 		if err != nil {
 			return err
 		}
 	case *etcd:
-		set, d.padding = etcdFiller(s.leader), s.padding
+		user, err := s.logIn(ctx)
+		if err != nil {
+			return err
+		}
+		set, d.padding = etcdFiller(user, s.leader), s.padding
 	}
 	return fill(ctx, set, most, d)
 }
 
-// putEach writes every key with the client of the load. Unlike the fillers, that has TLS and a
-// token.
+// putEach writes every key with the client of the load.
 func putEach(ctx context.Context, d dataset, s system, addresses []string, value func(key uint64) []byte) error {
 	target, err := s.connect(addresses, clientOptions{})
 	if err != nil {

@@ -11,22 +11,32 @@ import (
 
 // connectGateway returns a client that sends single requests to the JSON gateway of these members.
 func (e *etcd) connectGateway(addresses []string, options clientOptions) (Target, error) {
+	user, err := e.logIn(context.Background())
+	if err != nil {
+		return nil, err
+	}
 	t := &loadgen.HTTPTarget{API: loadgen.EtcdAPI, Connection: options.connection,
-		Prefix: keyPrefix + e.padding, Stale: options.stale, TLS: e.tls}
+		Prefix: keyPrefix + e.padding, Stale: options.stale, TLS: user.tls, Token: user.token}
 	for _, address := range addresses {
 		t.Addresses = append(t.Addresses, e.scheme()+address)
 	}
-	if e.tls == nil {
-		return gatewayTarget{t}, nil
-	}
-	// Each client gets a new token, because an unused one expires after five minutes.
-	var session struct{ Token string }
-	user := map[string]string{"name": etcdUser, "password": etcdPassword}
-	if err := e.call(context.Background(), e.leader, "auth/authenticate", user, &session); err != nil {
-		return nil, fmt.Errorf("getting a token of %s: %w", e.name(), err)
-	}
-	t.Token = session.Token
 	return gatewayTarget{t}, nil
+}
+
+// logIn returns the credentials of the load's user. The token expires if it is unused for five
+// minutes, so each client gets its own.
+func (e *etcd) logIn(ctx context.Context) (access, error) {
+	user := e.access
+	if e.tls == nil {
+		return user, nil
+	}
+	var session struct{ Token string }
+	body := map[string]string{"name": etcdUser, "password": etcdPassword}
+	if err := e.call(ctx, e.leader, "auth/authenticate", body, &session); err != nil {
+		return access{}, fmt.Errorf("getting a token of %s: %w", e.name(), err)
+	}
+	user.token = session.Token
+	return user, nil
 }
 
 // gatewayTarget has only the operations of the load generator.

@@ -14,15 +14,15 @@ import (
 
 // writer changes keys while others list them. All systems get the same writes at the same times.
 type writer struct {
-	// rate is the number of writes a second, a multiple of streamRate.
+	// rate is the number of writes a second.
 	rate int
 	// churn makes a quarter of the writes delete a key, and another quarter create it again.
 	churn bool
 }
 
-// streamRate is the number of writes a second of one stream. It is low, so that the writer keeps
-// its rate as long as a write takes less than 125 ms on average.
-const streamRate = 8
+// The writes are spread over streams, each of which waits for its previous write. Many streams keep
+// the rate also if a write takes long: up to 500 ms at 200 a second, and 250 ms at 2,000.
+const streamRate, maxStreams = 2, 500
 
 // missed reports whether an achieved rate is too low for a comparison.
 func (w writer) missed(achieved float64) bool { return achieved < 0.95*float64(w.rate) }
@@ -33,7 +33,7 @@ func (w writer) start(ctx context.Context, target loadgen.Target, d dataset, don
 	running, cancel := context.WithCancel(ctx)
 	var group errgroup.Group
 	begin := time.Now()
-	streams := w.rate / streamRate
+	streams := min(w.rate/streamRate, maxStreams)
 	for id := range streams {
 		group.Go(func() error {
 			worker, err := target.NewWorker(ctx, id)
@@ -44,14 +44,15 @@ func (w writer) start(ctx context.Context, target loadgen.Target, d dataset, don
 			// Each stream has its own keys, so a deletion precedes the creation of its key.
 			share := d.keys / uint64(streams)
 			value := randomValues(d.valueSize)
+			var op loadgen.Op
 			for n := 0; ; n++ {
 				due := begin.Add(time.Duration(n*streams+id) * time.Second / time.Duration(w.rate))
-				kind, key := w.step(n)
 				_ = sleep.For(running, time.Until(due)) // checked below
-				if running.Err() != nil && (!w.churn || n%4 < 2) {
-					return nil // no key of this stream is deleted
+				if running.Err() != nil && op.Kind != loadgen.Delete {
+					return nil
 				}
-				op := loadgen.Op{Kind: kind, Key: d.first + uint64(id)*share + key%share}
+				kind, key := w.step(n + id) // the streams do not all delete at the same time
+				op = loadgen.Op{Kind: kind, Key: d.first + uint64(id)*share + key%share}
 				if kind == loadgen.Put {
 					op.Value = value(uint64(n*streams + id))
 				}
@@ -68,18 +69,15 @@ func (w writer) start(ctx context.Context, target loadgen.Target, d dataset, don
 	}
 }
 
-// step returns the nth write of a stream. With churn, each four writes are an overwrite, a
-// deletion, another overwrite, and the creation of the deleted key.
+// step returns the nth write of a stream. With churn, each four writes are two overwrites, a
+// deletion, and the creation of the deleted key.
 func (w writer) step(n int) (kind loadgen.Kind, key uint64) {
 	if !w.churn {
 		return loadgen.Put, uint64(n)
 	}
-	first := uint64(n / 4 * 3)
-	switch n % 4 {
-	case 1:
-		return loadgen.Delete, first + 1
-	case 3:
-		return loadgen.Put, first + 1
+	key = uint64(n/4*3 + min(n%4, 2))
+	if n%4 == 2 {
+		return loadgen.Delete, key
 	}
-	return loadgen.Put, first + uint64(n%4)
+	return loadgen.Put, key
 }

@@ -47,7 +47,7 @@ func writeFor(t *testing.T, name string, s *slowStore) (rate float64, err error)
 		var done atomic.Int64
 		achieved := rateFromNow(&done)
 		stop := workloads[name].writer.start(t.Context(), s, workloads[name].own, &done)
-		time.Sleep(10*time.Second + 200*time.Millisecond) // ends while keys are deleted
+		time.Sleep(10 * time.Second)
 		rate, err = achieved(), stop()
 	})
 	return rate, err
@@ -56,7 +56,7 @@ func writeFor(t *testing.T, name string, s *slowStore) (rate float64, err error)
 func TestTheWriterKeepsItsRateAndLeavesAllKeys(t *testing.T) {
 	t.Parallel()
 	for name, want := range map[string]struct{ rate, deletions float64 }{
-		"list-written": {200, 0}, "list-churn": {200, 510}, "list-flooded": {2000, 0},
+		"list-written": {200, 0}, "list-churn": {200, 500}, "list-flooded": {2000, 0},
 	} {
 		s := &slowStore{latency: 50 * time.Millisecond}
 		rate, err := writeFor(t, name, s)
@@ -76,7 +76,7 @@ func TestAWriterThatFailsOrFallsBehindIsReported(t *testing.T) {
 	_, err := writeFor(t, "list-written", &slowStore{failure: refused})
 	require.ErrorIs(t, err, refused)
 
-	rate, err := writeFor(t, "list-written", &slowStore{latency: 250 * time.Millisecond})
+	rate, err := writeFor(t, "list-written", &slowStore{latency: time.Second})
 	require.NoError(t, err)
 	var b strings.Builder
 	missedWrites(&b, []measurement{{Workload: "list"}, {Workload: "list-written", WritesPerSec: 199}})

@@ -235,7 +235,9 @@ func (n konsulNode) env(dir string) []string {
 	}
 }
 
-func (konsulNode) filler() (filler, error) { return konsulFiller("http://" + konsulRestart + ":8500") }
+func (konsulNode) filler() (filler, error) {
+	return konsulFiller(access{}, "http://"+konsulRestart+":8500")
+}
 
 func (n konsulNode) ready(c *http.Client) error {
 	resp, err := c.Get("http://" + konsulRestart + ":8500/health/ready")
@@ -265,7 +267,7 @@ func (etcdNode) argv(dir string) []string {
 
 func (etcdNode) env(string) []string { return nil }
 
-func (etcdNode) filler() (filler, error) { return etcdFiller(etcdRestart + ":2379"), nil }
+func (etcdNode) filler() (filler, error) { return etcdFiller(access{}, etcdRestart+":2379"), nil }
 
 func (etcdNode) ready(c *http.Client) error {
 	key := base64.StdEncoding.EncodeToString([]byte(benchKey(0)))

@@ -43,7 +43,7 @@ func (w http2Worker) Do(ctx context.Context, op *Op) error {
 		return err
 	}
 	if t.Token != "" {
-		req.Header.Set("Authorization", t.authorization())
+		req.Header.Set("Authorization", "Bearer "+t.Token)
 	}
 	if r.contentType != "" {
 		req.Header.Set("Content-Type", r.contentType)

@@ -81,20 +81,12 @@ func (t *HTTPTarget) etcdRequest(op *Op, key string) request {
 	return request{http.MethodPost, path, "application/json", body}
 }
 
-// authorization returns the header's value for Token. etcd's has no scheme.
-func (t *HTTPTarget) authorization() string {
-	if t.API == EtcdAPI {
-		return t.Token
-	}
-	return "Bearer " + t.Token
-}
-
 // appendRequest appends the request of an operation to b, as HTTP/1.1.
 func (t *HTTPTarget) appendRequest(b []byte, address *url.URL, op *Op) []byte {
 	r := t.request(op)
 	b = fmt.Appendf(b, "%s %s%s HTTP/1.1\r\nHost: %s\r\n", r.method, address.Path, r.path, address.Host)
 	if t.Token != "" {
-		b = fmt.Appendf(b, "Authorization: %s\r\n", t.authorization())
+		b = fmt.Appendf(b, "Authorization: Bearer %s\r\n", t.Token)
 	}
 	if r.contentType != "" {
 		b = fmt.Appendf(b, "Content-Type: %s\r\nContent-Length: %d\r\n", r.contentType, len(r.body))

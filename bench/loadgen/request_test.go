@@ -40,23 +40,22 @@ func TestEachAPIGetsItsRequestsOnEachConnection(t *testing.T) {
 	t.Parallel()
 	const key = `"key":"Yi8wMDAwMDAwMDA3"}` // b/0000000007
 	for _, c := range []struct {
-		api           API
-		authorization string
-		lines         []string
+		api   API
+		lines []string
 	}{
-		{NativeAPI, "Bearer secret", []string{
+		{NativeAPI, []string{
 			"PUT /kv/b/0000000007 v",
 			"GET /kv/b/0000000007?raw=true&consistency=stale",
 			"GET /kv?values=true&prefix=b/0000000&consistency=stale",
 			"DELETE /kv/b/0000000007",
 		}},
-		{ConsulAPI, "Bearer secret", []string{
+		{ConsulAPI, []string{
 			"PUT /v1/kv/b/0000000007 v",
 			"GET /v1/kv/b/0000000007?raw=true&stale",
 			"GET /v1/kv/b/0000000?recurse&stale",
 			"DELETE /v1/kv/b/0000000007",
 		}},
-		{EtcdAPI, "secret", []string{
+		{EtcdAPI, []string{
 			`POST /v3/kv/put {"value":"dg==",` + key,
 			`POST /v3/kv/range {"serializable":true,` + key,
 			`POST /v3/kv/range {"range_end":"Yi8wMDAwMDAx","serializable":true,"key":"Yi8wMDAwMDAw"}`,
@@ -74,7 +73,7 @@ func TestEachAPIGetsItsRequestsOnEachConnection(t *testing.T) {
 			for i, kind := range []Kind{Put, Get, List, Delete} {
 				require.NoError(t, w.Do(t.Context(), &Op{Kind: kind, Key: 7, Value: []byte("v")}), connection)
 				got := <-requests
-				require.Equal(t, received{c.lines[i], c.authorization, want.protocol, got.from}, got)
+				require.Equal(t, received{c.lines[i], "Bearer secret", want.protocol, got.from}, got)
 				ports[got.from] = true
 			}
 			require.Equal(t, want.reused, len(ports) == 1, connection)
