@@ -33,6 +33,7 @@ type filteredView struct {
 func (v *filteredView) Index() uint64        { return v.all.Index() }
 func (v *filteredView) Time() (int64, error) { return v.all.Time() }
 func (v *filteredView) Close()               { v.all.Close() }
+func (v *filteredView) UseListCache()        { v.all.UseListCache() }
 func (v *filteredView) VerifyTables(ctx context.Context, prefix []byte) error {
 	return v.all.VerifyTables(ctx, prefix)
 }

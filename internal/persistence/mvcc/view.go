@@ -1,6 +1,7 @@
 package mvcc
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 
@@ -21,6 +22,10 @@ type View struct {
 	disk store.Reader
 	// registryOnly is set in a view of RegistryAt.
 	registryOnly bool
+	// list is the view's number in the cache of lists; 0 if its scans read only the disk.
+	list uint64
+	// diskScans counts the scans of Badger that the cache of lists has not saved.
+	diskScans int
 }
 
 // View opens the published state.
@@ -149,6 +154,9 @@ func (v *View) scan(prefix, start []byte, values bool, fn history.ScanFunc) (err
 	defer v.db.metrics.time(opScan)(&err)
 	if v.isPast() {
 		return endScan(v.scanPast(prefix, start, values, fn))
+	}
+	if v.list != 0 && bytes.HasPrefix(prefix, []byte(keys.KVPrefix)) {
+		return endScan(v.scanCached(prefix, start, values, fn))
 	}
 	return endScan(v.disk.Scan(prefix, start, values, fn))
 }
