@@ -1,7 +1,9 @@
 package api_test
 
 import (
+	"bytes"
 	"context"
+	"fmt"
 	"io"
 	"net"
 	"net/http"
@@ -159,4 +161,30 @@ func benchmarkWithToken(b *testing.B, method, body string) {
 	secret, _ := l.Token(b, `{"keys":{"":"read","some/":"write","some/secret/":"deny"}}`, 0)
 	benchmark(b, stubOf(b, apitest.Config{Service: service.Config{ACL: true}}, l), method, "/kv/some/key",
 		"application/octet-stream", body, secret)
+}
+
+// BenchmarkList lists 1,000 keys with 256 bytes and five versions each.
+func BenchmarkList(b *testing.B) {
+	l := apitest.NewLocal(b)
+	for i := range 10 {
+		txn := new(command.Txn)
+		for j := range 1000 {
+			op := &command.Op{Kind: command.Op_SET, Key: fmt.Appendf(nil, "text/%08d", j)}
+			op.Value = bytes.Repeat([]byte("v"), 256)
+			if i%2 == 1 {
+				op.Key, op.Value[9] = fmt.Appendf(nil, "binary/%08d", j), 0xff
+			}
+			txn.Then = append(txn.Then, op)
+		}
+		l.Apply0(txn, command.Type_TYPE_TXN)
+	}
+	s := apitest.New(apitest.Config{Frontends: []apitest.Frontend{consulFrontend}}, l, nil)
+	for _, c := range []struct{ name, target string }{
+		{"text", "/kv?prefix=text/&values=true"},
+		{"binary", "/kv?prefix=binary/&values=true"},
+		{"keys", "/kv?prefix=text/"},
+		{"v1", "/v1/kv/text/?recurse"},
+	} {
+		b.Run(c.name, func(b *testing.B) { benchmark(b, s, http.MethodGet, c.target, "", "") })
+	}
 }

@@ -3,7 +3,10 @@ package mvcc
 import (
 	"bytes"
 	"fmt"
+	"io/fs"
 	"math/rand/v2"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -225,4 +228,33 @@ func TestOnlyListsReadTheCacheOfLists(t *testing.T) {
 		require.Equal(t, []string{want}, list)
 		v.UseListCache()
 	}
+}
+
+func TestACachedListFailsAfterDamageAndAfterClose(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	db := openTest(t, Options{Dir: dir, Badger: small})
+	put(t, db, 1, "kv:a/1", "value", "kv:large", string(randomBytes(1, 20_000)))
+	require.NoError(t, db.MakeDurable(t.Context(), 1))
+	scansOf(t, db, "kv:a/", true)
+	scansOf(t, db, "kv:a/", true)
+	v := db.mustView(t)
+	_, scans := compareList(t, v, "kv:a/", "", true, 0)
+	require.Zero(t, scans)
+
+	db.closed.Store(true) // Close would wait for the view
+	_, err := listOf(v, "kv:a/", "", true, 0)
+	db.closed.Store(false)
+	require.ErrorIs(t, err, ErrClosed)
+
+	require.NoError(t, filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
+		if err != nil || e.IsDir() || !strings.Contains(path[len(dir):], "blob") {
+			return err
+		}
+		return os.WriteFile(path, make([]byte, 30_000), 0o600)
+	}))
+	_, _, err = v.Get([]byte("kv:large"))
+	require.ErrorIs(t, err, ErrCorrupt)
+	_, err = listOf(v, "kv:a/", "", true, 0)
+	require.ErrorIs(t, err, ErrCorrupt)
 }
