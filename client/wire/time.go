@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"regexp"
+	"strconv"
 	"strings"
 	"time"
 )
@@ -17,7 +18,17 @@ const (
 
 // FormatTime returns the time of a change as the API shows it: RFC 3339 in UTC, with microseconds.
 // A time that is cut to seconds would select the state before the change.
-func FormatTime(t time.Time) string { return t.UTC().Format(TimeLayout) }
+func FormatTime(t time.Time) string { return string(AppendTime(make([]byte, 0, len(TimeLayout)), t)) }
+
+// AppendTime appends the result of FormatTime. A list has a time for each key, and package time is
+// fast only for the layout RFC3339, so this adds the fraction itself.
+func AppendTime(dst []byte, t time.Time) []byte {
+	dst = t.UTC().AppendFormat(dst, time.RFC3339)
+	point := len(dst) - len("Z")
+	dst = strconv.AppendInt(dst[:point], 1e6+int64(t.Nanosecond()/1e3), 10) // the 1 keeps leading zeros
+	dst[point] = '.'
+	return append(dst, 'Z')
+}
 
 const timeExamples = "such as 2026-03-01T09:30:00Z or 2026-03-01 11:30 +02:00"
 

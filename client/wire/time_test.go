@@ -85,3 +85,17 @@ func FuzzParseTime(f *testing.F) {
 		require.Equal(t, got, again)
 	})
 }
+
+func TestFormatTimeHasTheLayout(t *testing.T) {
+	t.Parallel()
+	r := rand.New(rand.NewPCG(1, 2))
+	times := []time.Time{{}, time.Unix(0, 999), time.Unix(1, 1000), time.Unix(-1, 999_999_999), time.Unix(1<<40, 0)}
+	for range 1000 {
+		times = append(times, time.Unix(r.Int64N(1<<33), r.Int64N(1e9)>>r.IntN(30)).In(time.FixedZone("", 5400)))
+	}
+	for _, at := range times {
+		want := at.UTC().Format(wire.TimeLayout)
+		require.Equal(t, want, wire.FormatTime(at))
+		require.Equal(t, "at "+want, string(wire.AppendTime([]byte("at "), at)))
+	}
+}
