@@ -44,12 +44,35 @@ func Close(dst []byte, v any) []byte {
 // It also escapes the separators U+2028 and U+2029. Some readers of lines, such as Python's
 // splitlines, would otherwise cut an event of a watch in two.
 func AppendString[T ~string | ~[]byte](dst []byte, s T) []byte {
+	if isPlain(s) {
+		return append(append(append(dst, '"'), s...), '"')
+	}
 	const separatorStart = "\xe2\x80"         // the first two bytes of both
 	quoted, _ := jsontext.AppendQuote(dst, s) // the error only reports a replacement
 	if bytes.Contains(quoted[len(dst):], []byte(separatorStart)) {
 		return Append(dst, string(s))
 	}
 	return quoted
+}
+
+// isPlain reports whether s is ASCII that needs no escape. It tests eight bytes at a time, because
+// the library's loop over single bytes would be the largest part of a list.
+func isPlain[T ~string | ~[]byte](s T) bool {
+	const ones, highBits = 0x0101010101010101, 0x8080808080808080
+	for ; len(s) >= 8; s = s[8:] {
+		w := uint64(s[0]) | uint64(s[1])<<8 | uint64(s[2])<<16 | uint64(s[3])<<24 |
+			uint64(s[4])<<32 | uint64(s[5])<<40 | uint64(s[6])<<48 | uint64(s[7])<<56
+		// A subtraction sets the high bit of a byte that is too small, and XOR makes an equal one 0.
+		if (w|(w-ones*' ')|((w^ones*'"')-ones)|((w^ones*'\\')-ones))&highBits != 0 {
+			return false
+		}
+	}
+	for i := range len(s) {
+		if c := s[i]; c < ' ' || c >= utf8.RuneSelf || c == '"' || c == '\\' {
+			return false
+		}
+	}
+	return true
 }
 
 // AppendBase64 appends b as a JSON string in standard base64.
