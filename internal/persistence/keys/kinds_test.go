@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/internal/persistence/record"
@@ -95,6 +96,22 @@ func TestKindOf(t *testing.T) {
 	} {
 		if got, _ := KindOf([]byte(key)); got != want {
 			t.Errorf("%q is of kind %d, want %d", key, got, want)
+		}
+	}
+}
+
+func TestDecodeKVIntoEqualsTheLibraryAndOverwritesAllFields(t *testing.T) {
+	t.Parallel()
+	usual := &record.KV{Value: []byte("v"), Flags: 1, CreateIndex: 2, ModifyIndex: 300, Deadline: -4, Time: 5, Author: "é"}
+	var got record.KV
+	for _, kv := range []*record.KV{usual, {Session: "s", LockIndex: 6, Author: "b"}, {Author: "c"}, usual, {}} {
+		b, err := EncodeRecord(kv)
+		require.NoError(t, err)
+		for _, input := range [][]byte{b, b[:len(b)-1], append(b[:len(b)-1:len(b)-1], 0xff), b} {
+			var want record.KV
+			invalid := DecodeRecord(input, &want) != nil
+			require.Equal(t, invalid, DecodeKVInto(input, &got) != nil, "%x", input)
+			require.True(t, invalid || proto.Equal(&want, &got), "%x", input)
 		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"slices"
+	"unicode/utf8"
 
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
@@ -72,14 +73,55 @@ func DecodeKVInto(b []byte, kv *record.KV) error {
 		}
 		b = b[1+n:]
 	}
-	if err := proto.Unmarshal(b, kv); err != nil {
-		return fmt.Errorf("decoding record: %w: %w", errRecord, err)
+	if !decodeUsualHead(b, kv) {
+		if err := proto.Unmarshal(b, kv); err != nil {
+			return fmt.Errorf("decoding record: %w: %w", errRecord, err)
+		}
 	}
 	if kv.Value != nil {
 		return ErrNoHead
 	}
 	kv.Value = slices.Clip(value)
 	return nil
+}
+
+// decodeUsualHead is proto.Unmarshal for the fields that most keys have, at a fraction of its cost.
+// It reports false for any other input, also for an invalid one.
+func decodeUsualHead(b []byte, kv *record.KV) bool {
+	const number, text = byte(protowire.VarintType), byte(protowire.BytesType)
+	author := kv.Author // the keys of a list often have the same one
+	*kv = record.KV{}
+	for len(b) > 0 {
+		tag := b[0]
+		n, size := protowire.ConsumeVarint(b[1:])
+		if size < 0 {
+			return false
+		}
+		b = b[1+size:]
+		switch tag {
+		case 2<<3 | number:
+			kv.Flags = n
+		case 3<<3 | number:
+			kv.CreateIndex = n
+		case 4<<3 | number:
+			kv.ModifyIndex = n
+		case 7<<3 | number:
+			kv.Deadline = int64(n)
+		case 9<<3 | number:
+			kv.Time = int64(n)
+		case 10<<3 | text:
+			if n > uint64(len(b)) || !utf8.Valid(b[:n]) {
+				return false
+			}
+			if author != string(b[:n]) {
+				author = string(b[:n])
+			}
+			kv.Author, b = author, b[n:]
+		default:
+			return false
+		}
+	}
+	return true
 }
 
 // DecodeHead reads the head of a record.KV, or a complete one. It returns the record without its
