@@ -102,7 +102,9 @@ func TestKindOf(t *testing.T) {
 
 func TestDecodeKVIntoEqualsTheLibraryAndOverwritesAllFields(t *testing.T) {
 	t.Parallel()
-	usual := &record.KV{Value: []byte("v"), Flags: 1, CreateIndex: 2, ModifyIndex: 300, Deadline: -4, Time: 5, Author: "é"}
+	usual := &record.KV{
+		Value: []byte("v"), Flags: 1, CreateIndex: 2, ModifyIndex: 300, Deadline: -4, Time: 5, Author: "é",
+	}
 	var got record.KV
 	for _, kv := range []*record.KV{usual, {Session: "s", LockIndex: 6, Author: "b"}, {Author: "c"}, usual, {}} {
 		b, err := EncodeRecord(kv)
