@@ -199,6 +199,45 @@ func TestWalksDoNotDisplaceABusyList(t *testing.T) {
 	require.Zero(t, scansOf(t, db, "kv:later/", true), "a new list displaces idle runs")
 }
 
+func TestALargeListDoesNotDisplaceAMoreFrequentOne(t *testing.T) {
+	t.Parallel()
+	db := openTest(t, Options{InMemory: true})
+	db.engine.Load().cache.runs.maxBytes = 256 << 10
+	putKeys(t, db, "kv:busy/", 100)
+	putKeys(t, db, "kv:large/", 2000)
+	scansOf(t, db, "kv:busy/", true)
+	scansOf(t, db, "kv:busy/", true)
+	for range 3 {
+		scansOf(t, db, "kv:large/", true)
+		require.Zero(t, scansOf(t, db, "kv:busy/", true))
+	}
+}
+
+func TestAFillIsRefusedIfTheRunHasBegunAgainDuringItsScan(t *testing.T) {
+	t.Parallel()
+	c := runCache{maxBytes: maxRunsBytes, keys: runKeys}
+	all := span{[]byte("kv:"), []byte("kv;")}
+	c.reset(6) // a range tombstone follows the reader
+	c.register(listing{number: 1}, all)
+	scanned := newCacheEntry([]byte("kv:deleted"), cached{found: true, since: 1})
+	c.fill(listing{number: 2, index: 5, needs: records}, all, []cacheEntry{scanned})
+	source, _, _ := c.read(listing{number: 3, index: 6, needs: records}, all, nil)
+	require.Equal(t, fillFirst, source)
+}
+
+func TestAnExtendedRunDoesNotMissAWriteBetweenTwoScans(t *testing.T) {
+	t.Parallel()
+	db := openTest(t, Options{InMemory: true})
+	put(t, db, 1, "kv:a", "old", "kv:b", "old")
+	v := db.mustView(t)
+	compareList(t, v, "kv:", "", true, 1)
+	put(t, db, 2, "kv:b", "new")
+	_, err := listOf(v, "kv:", "kv:b", true, 0)
+	require.NoError(t, err)
+	compareList(t, v, "kv:", "", true, 0)
+	compareList(t, db.mustView(t), "kv:", "", true, 0)
+}
+
 func TestARunThatNoListReadsIsDropped(t *testing.T) {
 	t.Parallel()
 	db := openTest(t, Options{InMemory: true})
