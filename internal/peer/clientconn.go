@@ -96,11 +96,13 @@ func (c *clientConn) call(ctx context.Context, method uint16, body []byte) ([]by
 	c.nextID++
 	id := c.nextID
 	c.calls[id] = cl
+	crowded := len(c.calls) > 1
 	c.mu.Unlock()
 	requestID := RequestID(ctx)
 	tenant := fair.FromContext(ctx)
 	c.w.put(item{
-		size: 3*(lenSize+frameHeader) + originSize(tenant, requestID) + requestHead + len(body),
+		crowded: crowded,
+		size:    3*(lenSize+frameHeader) + originSize(tenant, requestID) + requestHead + len(body),
 		encode: func(b []byte) []byte {
 			if !cl.state.CompareAndSwap(callQueued, callSent) {
 				return b

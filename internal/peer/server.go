@@ -202,11 +202,14 @@ func (ss *session) run(ctx context.Context, stop context.CancelFunc, m *method, 
 	body, err := m.handler(ctx, ss.from, f.body)
 	ss.mu.Lock()
 	delete(ss.inFlight, f.id)
+	crowded := len(ss.inFlight) > 0
 	ss.mu.Unlock()
 	if err != nil && errors.Is(err, ctx.Err()) && !m.cutShort(ctx, f.leftMS) {
 		return // the caller no longer waits for a response
 	}
-	ss.w.put(m.response(f.id, body, err))
+	response := m.response(f.id, body, err)
+	response.crowded = crowded
+	ss.w.put(response)
 }
 
 // response returns the frame that ends a request.
