@@ -72,7 +72,7 @@ func CheckEntry(b []byte, format uint32) error {
 	if err != nil {
 		return err
 	}
-	if e.Header != nil {
+	if e.Header != nil && e.Header != unrestricted {
 		if err := checkHeader(e.Header); err != nil {
 			return err
 		}

@@ -12,6 +12,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"unicode/utf8"
 
@@ -173,6 +174,13 @@ func unknownIn(m protoreflect.Message) bool {
 	if len(m.GetUnknown()) > 0 {
 		return true
 	}
+	switch m := m.Interface().(type) { // nearly every entry has only these, and reflection is slow
+	case *Header:
+		return false
+	case *Txn:
+		return slices.ContainsFunc(m.Compare, (*Compare).hasUnknown) ||
+			slices.ContainsFunc(m.Then, (*Op).hasUnknown) || slices.ContainsFunc(m.Else, (*Op).hasUnknown)
+	}
 	fields := m.Descriptor().Fields()
 	for i := range fields.Len() {
 		f := fields.Get(i)
@@ -196,6 +204,15 @@ func unknownIn(m protoreflect.Message) bool {
 		}
 	}
 	return false
+}
+
+func (op *Op) hasUnknown() bool {
+	return len(op.unknownFields) > 0 || Op_Kind_name[int32(op.Kind)] == ""
+}
+
+func (c *Compare) hasUnknown() bool {
+	return len(c.unknownFields) > 0 || Compare_Target_name[int32(c.Target)] == "" ||
+		Compare_Operator_name[int32(c.Operator)] == ""
 }
 
 func checkHeader(h *Header) error {

@@ -348,6 +348,9 @@ func TestUnmarshalRefusesNewerFields(t *testing.T) {
 		"compare":     &command.Txn{Compare: []*command.Compare{cmp}},
 		"then":        &command.Txn{Then: []*command.Op{set("a", ""), op}},
 		"else":        &command.Txn{Else: []*command.Op{op}},
+		"kind":        &command.Txn{Then: []*command.Op{{Kind: 99}}},
+		"target":      &command.Txn{Compare: []*command.Compare{{Target: 99}}},
+		"operator":    &command.Txn{Compare: []*command.Compare{{Operator: 99}}},
 	} {
 		b, err := proto.Marshal(m)
 		if err != nil {
@@ -382,6 +385,23 @@ func TestUnmarshalRefusesNewerFields(t *testing.T) {
 		if err := command.Unmarshal(b, m.ProtoReflect().New().Interface()); !errors.Is(err, command.ErrUndecodable) {
 			t.Errorf("%v: %v", typ, err)
 		}
+	}
+}
+
+// unknownIn checks these messages without reflection, so it would miss a new field that can itself
+// have unknown parts.
+func TestUnmarshalKnowsTheNestedFieldsOfATransaction(t *testing.T) {
+	var nested []string
+	for _, m := range []proto.Message{&command.Header{}, &command.Txn{}, &command.Op{}, &command.Compare{}} {
+		fields := m.ProtoReflect().Descriptor().Fields()
+		for i := range fields.Len() {
+			if f := fields.Get(i); f.Enum() != nil || f.Message() != nil {
+				nested = append(nested, string(f.Name()))
+			}
+		}
+	}
+	if got := strings.Join(nested, " "); got != "compare then else kind target operator" {
+		t.Errorf("the nested fields are %s: check the new ones in unknownIn", got)
 	}
 }
 

@@ -67,6 +67,9 @@ func needs(d protoreflect.Descriptor, format uint32) error {
 
 // checkParts looks at every field that is set, at any depth.
 func checkParts(m protoreflect.Message, format uint32) (err error) {
+	if format >= logformat.Newest {
+		return nil
+	}
 	switch m := m.Interface().(type) {
 	case *Txn:
 		err = checkCharacters("a message", m.GetMessage(), unicode.IsGraphic, format)
