@@ -7,6 +7,7 @@ import (
 	"maps"
 	"os"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/tidwall/btree"
@@ -21,6 +22,8 @@ const (
 	keyBlockBytes    = 4 << 10
 	// minBlockKeys keeps the directory of key blocks small if the keys are long.
 	minBlockKeys = 16
+	// namesBytes is the size of builder.names. It is large enough that long keys waste little of it.
+	namesBytes = 32 << 10
 )
 
 // builder is the part of an open segment that is not in its file yet. A failed write leaves it
@@ -30,9 +33,13 @@ type builder struct {
 	// blocks are the change blocks. Unless pending is empty, it has the changes of the last one.
 	blocks  []changeBlock
 	pending []byte
-	// keys has the place in uses of each key's newest use.
-	keys btree.Map[string, int32]
-	uses []keyUse
+	// keys numbers the keys, and newest has for each number the place in uses of its newest use.
+	keys   btree.Map[string, int32]
+	newest []int32
+	uses   []keyUse
+	// names has the bytes of the latest keys. Keys that lie together are faster to search, and are
+	// one object for the garbage collector.
+	names strings.Builder
 	// usage has the bytes of the changes. lastGroup and lastIndex belong to the last one that is
 	// not an annotation.
 	usage     usage
@@ -159,19 +166,34 @@ func (b *builder) index(c *Change, offset int64) {
 	last := len(b.blocks) - 1
 	b.blocks[last].noise = b.blocks[last].noise && !c.Kind.IsQuiet()
 
-	previous, found := b.keys.Set(string(c.Key), int32(len(b.uses)))
-	noise := !c.Kind.IsQuiet() && (!found || b.uses[previous].noise)
-	switch {
-	case !found:
-		previous = -1
-		b.load += len(c.Key) + keyBytes
-	case b.uses[previous].block == uint32(last):
-		b.keys.Set(string(c.Key), previous) // one use for each block is enough
+	number := b.numberOf(c.Key)
+	previous := b.newest[number]
+	noise := !c.Kind.IsQuiet() && (previous < 0 || b.uses[previous].noise)
+	if previous >= 0 && b.uses[previous].block == uint32(last) { // one use for each block is enough
 		b.uses[previous].noise = noise
 		return
 	}
+	b.newest[number] = int32(len(b.uses))
 	b.uses = append(b.uses, keyUse{block: uint32(last), previous: previous, created: len(c.Before) == 0, noise: noise})
 	b.load += useBytes
+}
+
+// numberOf returns the number of a key. It adds a new key, without a use.
+func (b *builder) numberOf(key []byte) int32 {
+	number, found := b.keys.Get(string(key))
+	if found {
+		return number
+	}
+	if b.names.Len()+len(key) > b.names.Cap() {
+		b.names.Reset()
+		b.names.Grow(max(len(key), namesBytes))
+	}
+	b.names.Write(key)
+	number = int32(len(b.newest))
+	b.keys.Set(b.names.String()[b.names.Len()-len(key):], number)
+	b.newest = append(b.newest, -1)
+	b.load += len(key) + keyBytes
+	return number
 }
 
 // entry returns a key with its uses, in the form of a key block.
@@ -189,7 +211,8 @@ func (b *builder) entry(key string, newest int32) keyEntry {
 }
 
 func (b *builder) keysFrom(f Filter) (entries []keyEntry) {
-	b.keys.Ascend(string(f.From), func(key string, newest int32) bool {
+	b.keys.Ascend(string(f.From), func(key string, number int32) bool {
+		newest := b.newest[number]
 		if f.To != nil && key >= string(f.To) {
 			return false
 		}
@@ -319,7 +342,8 @@ func (b *builder) encodeKeys(onlyQuiet bool, add func(first, entries []byte, kin
 		entries = entries[:0]
 		quietBefore = quiet
 	}
-	b.keys.Scan(func(key string, newest int32) bool {
+	b.keys.Scan(func(key string, number int32) bool {
+		newest := b.newest[number]
 		if !b.uses[newest].noise {
 			quiet++
 		} else if onlyQuiet {

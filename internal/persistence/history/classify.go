@@ -16,12 +16,12 @@ import (
 // Package noise has the rules.
 
 // classifyKey sets Since and the class in the change of a user's key.
-func (h *History) classifyKey(c *changelog.Change, w *Write) {
+func (s *changeSource) classifyKey(c *changelog.Change, w *Write) {
 	change := noise.Change{
 		Index:      c.Index,
 		Key:        userKey(c.Key),
-		Before:     decodeKV(c.Before),
-		After:      decodeKV(c.After),
+		Before:     decodeKV(c.Before, &s.decoded[0]),
+		After:      decodeKV(c.After, &s.decoded[1]),
 		Annotation: w.Annotation,
 	}
 	c.Since = change.Before.GetModifyIndex()
@@ -30,7 +30,7 @@ func (h *History) classifyKey(c *changelog.Change, w *Write) {
 		change.DeletedPrefix = userKey(c.Key[:w.DeletedPrefix])
 		c.Folder = w.DeletedPrefix
 	}
-	verdict := h.noise.Add(change)
+	verdict := s.h.noise.Add(change)
 	c.Author, c.Evidence = verdict.Author, verdict.Evidence
 	switch {
 	case verdict.Unchanged:
@@ -48,12 +48,12 @@ func (h *History) classifyKey(c *changelog.Change, w *Write) {
 
 func userKey(stored []byte) []byte { return stored[len(keys.KVPrefix):] }
 
-// decodeKV returns nil for a record that is absent or invalid.
-func decodeKV(stored []byte) *record.KV {
-	if stored == nil {
+// decodeKV decodes a record into kv, and returns kv. It returns nil for a record that is absent or
+// invalid: the reader of the value gets that error.
+func decodeKV(stored []byte, kv *record.KV) *record.KV {
+	if stored == nil || keys.DecodeKVInto(stored, kv) != nil {
 		return nil
 	}
-	kv, _ := keys.DecodeKV(stored) // the reader of the value gets the error
 	return kv
 }
 

@@ -81,6 +81,8 @@ type changeSource struct {
 	lastAnnotation uint64
 	// lastKey is the index of the newest change of a user's key.
 	lastKey uint64
+	// decoded is space for the two records of a change.
+	decoded [2]record.KV
 }
 
 func (s *changeSource) addCommits(commits []Commit) error {
@@ -163,7 +165,7 @@ func (s *changeSource) add(w *Write) error {
 	c := changelog.Change{Key: w.Key, Before: before, After: after}
 	c.Index = w.Index
 	if isUsers(c.Key) {
-		s.h.classifyKey(&c, w)
+		s.classifyKey(&c, w)
 		s.lastKey = c.Index
 	} else {
 		classifyOther(&c)

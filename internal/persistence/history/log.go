@@ -399,11 +399,11 @@ func (s *logScan) findLastWrites(ctx context.Context, writes *lastWrites) error 
 }
 
 // omitsLastWrite reports whether a record from before the history is noise that the log omits.
-func (s *logScan) omitsLastWrite(stored, record []byte) bool {
+func (s *logScan) omitsLastWrite(stored, value []byte) bool {
 	if s.Noise == nil {
 		return false
 	}
-	kv := decodeKV(record)
+	kv := decodeKV(value, new(record.KV))
 	if kv == nil || kv.ModifyIndex <= s.Since || !s.h.noise.WasBusy(userKey(stored), kv) {
 		return false
 	}
