@@ -19,8 +19,11 @@ const entrySumLen = 4
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-func entrySum(l *raft.Log, extensions []byte) uint32 {
-	var head [32]byte
+// entryHead is space for the fixed fields of an entry. It escapes to the heap, so the entries of a
+// batch share one.
+type entryHead [32]byte
+
+func (head *entryHead) sum(l *raft.Log, extensions []byte) uint32 {
 	binary.BigEndian.PutUint64(head[:], l.Index)
 	binary.BigEndian.PutUint64(head[8:], l.Term)
 	binary.BigEndian.PutUint64(head[16:], uint64(len(l.Data)))
@@ -33,11 +36,13 @@ func entrySum(l *raft.Log, extensions []byte) uint32 {
 // withSums returns copies: raft, the cache and replication keep using the originals.
 func withSums(logs []*raft.Log) []*raft.Log {
 	copies, out := make([]raft.Log, len(logs)), make([]*raft.Log, len(logs))
+	var head entryHead
+	var extensions []byte // of all entries
 	for i, l := range logs {
+		start := len(extensions)
+		extensions = binary.BigEndian.AppendUint32(append(extensions, l.Extensions...), head.sum(l, l.Extensions))
 		copies[i] = *l
-		extensions := make([]byte, 0, len(l.Extensions)+entrySumLen)
-		extensions = append(extensions, l.Extensions...)
-		copies[i].Extensions = binary.BigEndian.AppendUint32(extensions, entrySum(l, l.Extensions))
+		copies[i].Extensions = extensions[start:]
 		out[i] = &copies[i]
 	}
 	return out
@@ -46,7 +51,7 @@ func withSums(logs []*raft.Log) []*raft.Log {
 // checkSum verifies the checksum of the entry read for index, and removes it.
 func checkSum(l *raft.Log, index uint64) error {
 	at := len(l.Extensions) - entrySumLen
-	if at < 0 || binary.BigEndian.Uint32(l.Extensions[at:]) != entrySum(l, l.Extensions[:at]) {
+	if at < 0 || binary.BigEndian.Uint32(l.Extensions[at:]) != new(entryHead).sum(l, l.Extensions[:at]) {
 		return fmt.Errorf("%w: log entry %d does not match its checksum", datadir.ErrDamaged, index)
 	}
 	if l.Index != index {

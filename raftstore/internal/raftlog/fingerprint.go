@@ -15,7 +15,7 @@ func FingerprintOf(l *raft.Log) Fingerprint {
 	if l.Type != raft.LogCommand {
 		return Fingerprint{Term: l.Term}
 	}
-	return Fingerprint{Term: l.Term, Sum: entrySum(l, l.Extensions)}
+	return Fingerprint{Term: l.Term, Sum: new(entryHead).sum(l, l.Extensions)}
 }
 
 // Fingerprint returns the fingerprint of the entry at index; zero if it is missing or unreadable.
