@@ -50,11 +50,12 @@ func TestCoalescer(t *testing.T) {
 	}{
 		{"who is alone does not wait", 1, 0, 2 * ms, 0, 0},
 		{"of two, one waits for the other", 1, 1, 2 * ms, 2 * ms, 2},
-		{"two halves become one", 32, 32, 3 * ms, 3 * ms, 48},
-		{"when most are there already they go", 10, 30, 3 * ms, 0, 0},
+		{"two halves become one", 8, 8, 3 * ms, 3 * ms, 14},
+		{"many clients get more time", 32, 32, 3 * ms, 6 * ms, 56},
+		{"when most are there already they go", 4, 30, 3 * ms, 0, 0},
 		{"a large batch is large enough", 100, 64, 3 * ms, 0, 0},
-		{"but not one that a few are left over from", 200, 6, 3 * ms, 3 * ms, largeBatch},
-		{"a batch that took long is not waited for as long", 16, 1, time.Minute, longestWait, 13},
+		{"but not one that a few are left over from", 200, 6, 3 * ms, 6 * ms, largeBatch},
+		{"a batch that took long is not waited for as long", 15, 1, time.Minute, longestWait, 14},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

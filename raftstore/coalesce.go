@@ -6,9 +6,10 @@ import "time"
 // their responses. Clients that write again after each response would otherwise split into two
 // halves that alternate, each paying the costs of a whole batch.
 //
-// The wait ends when the queue has three quarters of the previous number of proposals (completed or
+// The wait ends when the queue has seven eighths of the previous number of proposals (completed or
 // queued). It lasts at most as long as the completed batch took, and never longer than longestWait.
-// If the clients do not come back in time, the next 1, 2, 4 ... batches do not wait.
+// After a batch for manyClients both limits double, because the nodes first have to send that many
+// responses. If the clients do not come back in time, the next 1, 2, 4 ... batches do not wait.
 type coalescer struct {
 	// target is the queue length that ends the wait; 0 = no wait.
 	target int
@@ -21,6 +22,7 @@ const (
 	// longestWait bounds the wait for more proposals: a batch may take seconds when its followers
 	// are slow or leadership is lost.
 	longestWait = 10 * time.Millisecond
+	manyClients = 16
 	// largeBatch is a batch size at which the costs per batch no longer matter.
 	largeBatch = 64
 	// maxMissed bounds the batches that do not wait to 2^maxMissed.
@@ -31,7 +33,7 @@ const (
 // waiting the number of queued proposals. It returns how long to wait for more; 0 = not at all.
 func (c *coalescer) completed(size, waiting int, took time.Duration) time.Duration {
 	c.target = 0
-	target := min((3*(size+waiting)+3)/4, largeBatch)
+	target := min((7*(size+waiting)+7)/8, largeBatch)
 	if target <= 1 || waiting >= target {
 		return 0
 	}
@@ -40,7 +42,11 @@ func (c *coalescer) completed(size, waiting int, took time.Duration) time.Durati
 		return 0
 	}
 	c.target = target
-	return min(took, longestWait)
+	wait := min(took, longestWait)
+	if size >= manyClients {
+		return 2 * wait
+	}
+	return wait
 }
 
 // enough reports whether a batch of waiting proposals may go.
