@@ -106,7 +106,7 @@ func (b *backupSource) awaitBackupState(ctx context.Context, stale bool) error {
 	ctx, cancel := context.WithTimeout(ctx, b.cfg.RequestTimeout)
 	defer cancel()
 	if !stale {
-		if err := b.reader.catchUp(ctx, nil); err != nil {
+		if err := b.reader.catchUp(ctx, ReadOptions{}); err != nil {
 			return err
 		}
 	}
@@ -126,7 +126,7 @@ func (b *backupSource) recordClusterID(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("%w: the new cluster has not recorded its id yet (%s); try again", ErrNotReady, err.Error())
 	}
-	return b.reader.catchUp(ctx, nil)
+	return b.reader.catchUp(ctx, ReadOptions{})
 }
 
 // BackupMarkerAt implements backup.Node.
@@ -144,7 +144,7 @@ func (b *backupSource) BeginTimeline(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return b.reader.catchUp(ctx, nil)
+	return b.reader.catchUp(ctx, ReadOptions{})
 }
 
 // RefuseForwardedWrites implements backup.Node. The followers get ErrShuttingDown, and wait for

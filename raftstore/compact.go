@@ -158,7 +158,7 @@ func (c *compactor) CollectGarbage(ctx context.Context) (mvcc.Maintained, error)
 func (c *compactor) Compact(ctx context.Context) (mvcc.Maintained, error) {
 	// After a drop, the command line asks each member to compact, and so waits for its purge.
 	if _, _, hasLeader := c.Leader(); hasLeader {
-		_ = c.reader.catchUp(ctx, nil) // a node that cannot catch up still compacts
+		_ = c.reader.catchUp(ctx, ReadOptions{}) // a node that cannot catch up still compacts
 	}
 	c.snapshotGate.AllowTrial()
 	err := c.purgeIfDue(ctx)

@@ -78,7 +78,7 @@ func (s *Store) leadAlone() error {
 		return err
 	}
 	ctx := context.Background()
-	if err := s.catchUp(ctx, nil); err != nil {
+	if err := s.catchUp(ctx, ReadOptions{}); err != nil {
 		return err
 	}
 	if s.disk.BelowMinimum() {

@@ -190,3 +190,19 @@ func TestAnUncommittedRemovalStopsNoNode(t *testing.T) {
 		require.False(t, out.Store.Removed(), "the node stops because of a removal that is not committed")
 	})
 }
+
+func TestAReadWithoutAMajorityEndsAtItsDeadline(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := raftstoretest.New(t, 3)
+		for _, n := range c.Nodes {
+			n.Isolate()
+		}
+		for _, n := range c.Nodes {
+			const limit = 150 * time.Millisecond
+			begin := time.Now()
+			_, _, err := n.Store.View(t.Context(), raftstore.ReadOptions{Deadline: begin.Add(limit)})
+			require.ErrorIs(t, err, raftstore.ErrNoLeader)
+			require.InDelta(t, limit, time.Since(begin), float64(20*time.Millisecond))
+		}
+	})
+}

@@ -264,6 +264,14 @@ func (n *node) withDeadline(ctx context.Context) (context.Context, context.Cance
 	return context.WithTimeout(ctx, n.cfg.RequestTimeout)
 }
 
+// deadlineOf returns the deadline that withDeadline gives to ctx.
+func (n *node) deadlineOf(ctx context.Context) time.Time {
+	if deadline, ok := ctx.Deadline(); ok {
+		return deadline
+	}
+	return time.Now().Add(n.cfg.RequestTimeout)
+}
+
 // every calls do at each interval until the store stops.
 func (n *node) every(interval time.Duration, do func()) {
 	tick := time.NewTicker(interval)

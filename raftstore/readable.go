@@ -45,7 +45,7 @@ func (s *Store) becomeReadable() {
 			return
 		}
 		changed := s.LeaderChanges()
-		if _, _, known := s.Leader(); !known || s.catchUp(s.closing, nil) != nil {
+		if _, _, known := s.Leader(); !known || s.catchUp(s.closing, ReadOptions{}) != nil {
 			s.leadership.pause(s.closing, changed, attempt)
 		}
 	}

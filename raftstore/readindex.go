@@ -44,22 +44,30 @@ import (
 // call. It does not wait until this node has applied it. It waits at most Config.ElectionWait
 // for a leader. Errors: ErrNoLeader, ErrNotReady, ErrRemoved, ErrShuttingDown, or ctx's.
 func (r *reader) ReadIndex(ctx context.Context) (uint64, error) {
-	ctx, cancel := r.withDeadline(ctx)
-	defer cancel()
-	deadline := time.Now().Add(r.cfg.ElectionWait)
+	return r.readIndex(ctx, r.deadlineOf(ctx))
+}
+
+// readIndex is ReadIndex with a deadline in addition to that of ctx.
+func (r *reader) readIndex(ctx context.Context, deadline time.Time) (uint64, error) {
+	elected := time.Now().Add(r.cfg.ElectionWait)
 	for attempt := 0; ; attempt++ {
 		if err := r.usable(); err != nil {
 			return 0, err
 		}
 		changed := r.leader.LeaderChanges()
-		index, err := r.indexes.Wait(ctx)
+		index, err := r.indexes.Wait(ctx, deadline)
 		if err == nil {
 			return index, nil
+		}
+		if attempt == 0 { // only a read that has failed pays for a context
+			var cancel context.CancelFunc
+			ctx, cancel = context.WithDeadline(ctx, deadline)
+			defer cancel()
 		}
 		if cerr := ctx.Err(); cerr != nil {
 			return 0, fmt.Errorf("%w: %w", ErrNoLeader, cerr)
 		}
-		if errors.Is(err, ErrNotMember) || errors.Is(err, ErrRemoved) || !time.Now().Before(deadline) {
+		if errors.Is(err, ErrNotMember) || errors.Is(err, ErrRemoved) || !time.Now().Before(elected) {
 			return 0, err
 		}
 		if err := r.Stalled(); err != nil {

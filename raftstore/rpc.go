@@ -132,9 +132,7 @@ func (s *Store) handleReadIndex(ctx context.Context, from string, request []byte
 	if ok {
 		return s.indexResponseFor(index).Encode(), nil
 	}
-	ctx, cancel := s.withDeadline(ctx)
-	defer cancel()
-	index, err := s.indexes.Wait(ctx)
+	index, err := s.indexes.Wait(ctx, s.deadlineOf(ctx))
 	if err != nil {
 		return nil, status.Encode(err)
 	}
@@ -158,7 +156,7 @@ func (s *Store) handleMember(ctx context.Context, from string, _ []byte) ([]byte
 // the call. Raft adopts the configuration of a snapshot only after the state is published, and
 // raises its commit index after that.
 func (s *Store) hasCurrentMembers(ctx context.Context) bool {
-	return s.catchUp(ctx, nil) == nil && s.db.Published() <= s.raft.CommitIndex()
+	return s.catchUp(ctx, ReadOptions{}) == nil && s.db.Published() <= s.raft.CommitIndex()
 }
 
 // removalCommitted reports whether this node's configuration lacks a node and is committed. It
@@ -194,7 +192,7 @@ func (s *Store) serves(ctx context.Context, from string) error {
 	}
 	ctx, cancel := s.withDeadline(ctx)
 	defer cancel()
-	if _, err := s.indexes.Wait(ctx); err != nil {
+	if _, err := s.indexes.Wait(ctx, s.deadlineOf(ctx)); err != nil {
 		return fmt.Errorf("%w: %w", ErrNotReady, err)
 	}
 	if s.removalCommitted(ctx, from) && s.raft.State() == raft.Leader {

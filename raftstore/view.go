@@ -34,6 +34,9 @@ type ReadOptions struct {
 	MaxStale time.Duration
 	// At reads the past: the state as of this index. 0 = the newest.
 	At uint64
+	// Deadline ends the wait of a linearizable read, as one of the context does at a higher cost.
+	// Without either, the read waits for Config.RequestTimeout.
+	Deadline time.Time
 	// Timing, if not nil, gets the time that a linearizable read waits.
 	Timing *timing.Stages
 }
@@ -104,7 +107,7 @@ func (r *reader) View(ctx context.Context, o ReadOptions) (*mvcc.View, ReadInfo,
 		}
 	}
 	if o.Consistency == Linearizable {
-		if err := r.catchUp(ctx, o.Timing); err != nil {
+		if err := r.catchUp(ctx, o); err != nil {
 			return nil, info, err
 		}
 	}
@@ -128,14 +131,19 @@ func (r *reader) viewAt(index uint64) (*mvcc.View, error) {
 
 // catchUp waits until this node has applied every write that was acknowledged before the call.
 // These are the first two steps of a linearizable read; see View.
-func (r *reader) catchUp(ctx context.Context, t *timing.Stages) error {
+func (r *reader) catchUp(ctx context.Context, o ReadOptions) error {
+	if o.Deadline.IsZero() {
+		o.Deadline = r.deadlineOf(ctx)
+	}
 	begin := time.Now()
-	index, err := r.ReadIndex(ctx)
+	index, err := r.readIndex(ctx, o.Deadline)
 	confirmed := time.Since(begin)
-	if err == nil {
+	if err == nil && r.db.Published() < index {
+		ctx, cancel := context.WithDeadline(ctx, o.Deadline)
+		defer cancel()
 		err = r.waitApplied(ctx, index)
 	}
-	t.Add(timing.Stages{timing.ReadIndex: confirmed, timing.Apply: time.Since(begin) - confirmed})
+	o.Timing.Add(timing.Stages{timing.ReadIndex: confirmed, timing.Apply: time.Since(begin) - confirmed})
 	if err != nil {
 		return err
 	}

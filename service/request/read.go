@@ -110,9 +110,8 @@ func ReadUnfiltered(
 	if o.Stale && !behind {
 		opts.Consistency, opts.MaxStale = raftstore.Stale, o.MaxStale
 	}
-	bounded, cancel := context.WithTimeout(ctx, c.gate.cfg.ReadTimeout)
-	v, info, err := b.viewAt(bounded, opts, o.At)
-	cancel()
+	opts.Deadline = time.Now().Add(c.gate.cfg.ReadTimeout)
+	v, info, err := b.viewAt(ctx, opts, o.At)
 	if err != nil {
 		return nil, false, err
 	}
@@ -167,7 +166,7 @@ func (b *Backend) viewAt(
 	}
 	// Without a later write, this node may lack writes before the time. It catches up if it can.
 	if index == newest.Index() && opts.Consistency == raftstore.Stale && b.Leader().Known {
-		return b.viewAt(ctx, raftstore.ReadOptions{Timing: opts.Timing}, p)
+		return b.viewAt(ctx, raftstore.ReadOptions{Deadline: opts.Deadline, Timing: opts.Timing}, p)
 	}
 	// The first view has already met the consistency of the read.
 	v, _, err := b.node.View(ctx, raftstore.ReadOptions{At: index, Consistency: raftstore.Stale})

@@ -120,7 +120,12 @@ func TestWriteTimeout(t *testing.T) {
 		return nil, ctx.Err()
 	}
 	s.Put("/kv/a", "x").Want(504, "outcome_unknown")
-	node.ViewFunc = func(ctx context.Context, _ raftstore.ReadOptions) (service.StateView, raftstore.ReadInfo, error) {
+	node.ViewFunc = func(ctx context.Context, o raftstore.ReadOptions) (service.StateView, raftstore.ReadInfo, error) {
+		if !o.Deadline.IsZero() {
+			var cancel context.CancelFunc
+			ctx, cancel = context.WithDeadline(ctx, o.Deadline)
+			defer cancel()
+		}
 		<-ctx.Done()
 		return nil, raftstore.ReadInfo{}, ctx.Err()
 	}

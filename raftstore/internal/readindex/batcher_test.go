@@ -35,7 +35,8 @@ func TestReadersShareAnIndex(t *testing.T) {
 		var all sync.WaitGroup
 		read := func(ctx context.Context, want uint64) {
 			all.Go(func() {
-				if index, err := b.Wait(ctx); ctx.Err() == nil && (err != nil || index != want) {
+				index, err := b.Wait(ctx, time.Now().Add(time.Hour))
+				if ctx.Err() == nil && (err != nil || index != want) {
 					t.Errorf("index %d, %v, want %d", index, err, want)
 				}
 			})
@@ -79,13 +80,13 @@ func TestRequestsOverlapOnlyOnASlowNetwork(t *testing.T) {
 				},
 				Done: func(int, time.Duration, error) {},
 			}
-			_, err := b.Wait(t.Context())
+			_, err := b.Wait(t.Context(), time.Now().Add(time.Hour))
 			require.NoError(t, err)
 			var all sync.WaitGroup
 			for range 200 {
 				all.Go(func() {
 					began, arrived := time.Now(), clock.Add(1)
-					index, err := b.Wait(t.Context())
+					index, err := b.Wait(t.Context(), time.Now().Add(time.Hour))
 					assert.NoError(t, err)
 					assert.Greater(t, index, uint64(arrived), "a reader has joined a request in progress")
 					if overlaps {
@@ -107,9 +108,22 @@ func TestAReaderLeavesASlowBatch(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
 		begin := time.Now()
-		_, err := b.Wait(ctx)
+		_, err := b.Wait(ctx, time.Now().Add(time.Hour))
 		if err == nil || time.Since(begin) > 0 {
 			t.Errorf("error %v after %v", err, time.Since(begin))
+		}
+	})
+}
+
+func TestAReaderLeavesASlowBatchAtItsDeadline(t *testing.T) {
+	bubble.Serial(t, func(t *testing.T) {
+		b := new(Batcher)
+		b.window.Begin() // an earlier batch never ends
+		for range 2 {    // the second reader joins when the patience of the batch is over
+			begin := time.Now()
+			_, err := b.Wait(t.Context(), begin.Add(time.Second))
+			require.ErrorIs(t, err, context.DeadlineExceeded)
+			require.Equal(t, time.Second, time.Since(begin))
 		}
 	})
 }
