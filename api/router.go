@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"net/http"
 	"net/url"
+	"runtime"
 	"slices"
 	"strings"
 
@@ -112,13 +113,42 @@ var noStore = []string{"no-store"}
 
 // ServeHTTP finds the route and serves the request.
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if r.ProtoMajor == 2 {
+		growStack()
+	}
 	w.Header()["Cache-Control"] = noStore
 	for _, m := range s.frontends {
 		if m.LoosePaths {
 			r = s.normalizePath(m, r)
 		}
 	}
-	s.mux.ServeHTTP(w, s.escapeRest(postmethod.Decode(r)))
+	r = postmethod.Decode(r)
+	if rt := s.keyRoute(r); rt != nil {
+		s.run(rt, w, r)
+		return
+	}
+	s.mux.ServeHTTP(w, s.escapeRest(r))
+}
+
+// growStack gives a new goroutine the stack of a usual request. HTTP/2 starts one for each request,
+// and Go would otherwise copy its stack several times, each time with more frames to adjust.
+//
+//go:noinline
+func growStack() {
+	var frame [6 << 10]byte
+	runtime.KeepAlive(&frame)
+}
+
+// keyRoute returns the route of a request for one key, or nil. These routes have no parameters, so
+// they need not pay for chi's two lookups and its copy of the request.
+func (s *Server) keyRoute(r *http.Request) *route {
+	path := cmp.Or(r.URL.RawPath, r.URL.Path) // as chi does
+	for _, m := range s.frontends {
+		if strings.HasPrefix(path, m.keyPrefix) {
+			return m.routes[Endpoint{r.Method, KeyPattern}]
+		}
+	}
+	return nil
 }
 
 // maxDoubled bounds the places with doubled slashes that normalizePath repairs in a path.

@@ -3,15 +3,15 @@ package native
 import (
 	"cmp"
 	"net/http"
-	"strconv"
+	"slices"
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/internal/kvjson"
-	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/client/wire/kvproto"
 	"github.com/neogan74/konsul/internal/jsonwire"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/security/acl"
+	"github.com/neogan74/konsul/service/admission"
 	"github.com/neogan74/konsul/service/apierror"
 	"github.com/neogan74/konsul/service/kv"
 	"github.com/neogan74/konsul/service/permission"
@@ -77,6 +77,10 @@ func (h kvHandlers) get(r *api.Request) error {
 	return sendEntry(r, entry)
 }
 
+// usualFields is the usual size in bytes of a key's JSON without the key and the value. A buffer
+// with this much space need not grow several times.
+const usualFields = 160
+
 func sendEntry(r *api.Request, entry *record.KV) error {
 	protobuf := r.Negotiate()
 	if protobuf {
@@ -85,6 +89,7 @@ func sendEntry(r *api.Request, entry *record.KV) error {
 		}
 		return endProtobuf(r, &kvproto.GetResponse{Complete: true})
 	}
+	r.Out = slices.Grow(r.Out, len(r.Key)+min(len(entry.Value), admission.SmallSize)+usualFields)
 	if err := kvjson.Entry(r, r.Key, entry, r.Push); err != nil {
 		return err
 	}
@@ -98,51 +103,13 @@ var writeMessages = map[kv.OpKind]string{
 	kv.OpDelete:  "key deleted",
 }
 
-// writeResult is the result of a write. It has Message on its own route, and Op in a transaction.
-type writeResult struct {
-	Message string `json:"message,omitzero"`
-	Op      string `json:"op,omitzero"`
-	wire.EncodedKey
-	// Deleted is set for the deletion of a key, and Count for that of a prefix. AtLeast is as in
-	// wire.PrefixDeleted.
-	Deleted *bool   `json:"deleted,omitzero"`
-	Count   *uint64 `json:"count,omitzero"`
-	AtLeast bool    `json:"at_least,omitzero"`
-	Sum     *int64  `json:"sum,omitzero"`
-	// Value is Sum as a string, because JavaScript rounds numbers above 2^53.
-	Value       string `json:"value,omitzero"`
-	ModifyIndex uint64 `json:"modify_index,omitzero"`
-	CreateIndex uint64 `json:"create_index,omitzero"`
-	LockIndex   uint64 `json:"lock_index,omitzero"`
-	Session     string `json:"session,omitzero"`
-}
-
-func newWriteResult(kind kv.OpKind, key []byte, res *kv.OpResult) *writeResult {
-	out := &writeResult{EncodedKey: wire.KeyOf(key)}
-	switch kind {
-	case kv.OpDeletePrefix:
-		out.Count = new(res.GetDeleted())
-		out.AtLeast = res.GetUncounted()
-		return out
-	case kv.OpDelete:
-		out.Deleted = new(res.GetFound())
-		return out
-	case kv.OpAdd:
-		out.Sum = new(res.GetSum())
-		out.Value = strconv.FormatInt(res.GetSum(), 10)
-	}
-	out.ModifyIndex = res.GetModifyIndex()
-	out.CreateIndex = res.GetCreateIndex()
-	out.LockIndex = res.GetLockIndex()
-	out.Session = res.GetSession()
-	return out
-}
-
 // appendWriteResponse appends the response to a write of one key.
 func appendWriteResponse(r *api.Request, kind kv.OpKind, key []byte, res *kv.OpResult) {
-	out := newWriteResult(kind, key, res)
-	out.Message = writeMessages[kind]
-	r.Out = jsonwire.Append(r.Out, out)
+	r.Out = append(slices.Grow(r.Out, len(key)+usualFields), '{')
+	if message := writeMessages[kind]; message != "" {
+		r.Out = append(jsonwire.AppendStringField(r.Out, `"message":`, message), ',')
+	}
+	r.Out = kvjson.AppendWritten(r.Out, kind, key, res)
 }
 
 // readLimit reads the parameter limit, which is 1 to most.

@@ -108,9 +108,8 @@ func pushTxnResult(r *api.Request, in *wire.Txn, txn *kv.Txn, res *kv.TxnResult,
 // returns.
 func pushOpResult(r *api.Request, name string, op *kv.Op, res *kv.OpResult, push func() error) error {
 	if op.Kind != kv.OpGet {
-		out := newWriteResult(op.Kind, op.Key, res)
-		out.Op = name
-		r.Out = jsonwire.Append(r.Out, out)
+		r.Out = append(jsonwire.AppendStringField(r.Out, `{"op":`, name), ',')
+		r.Out = kvjson.AppendWritten(r.Out, op.Kind, op.Key, res)
 		return push()
 	}
 	r.Out = jsonwire.Open(r.Out, &getHead{name, wire.KeyOf(op.Key), res.GetFound()})

@@ -6,7 +6,10 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
+
+	"github.com/stretchr/testify/assert"
 
 	"github.com/neogan74/konsul/api/apitest"
 )
@@ -157,4 +160,23 @@ func TestListRefuses(t *testing.T) {
 	} {
 		s.Get("/kv?"+q).Want(400, "bad_request")
 	}
+}
+
+// Long responses share their buffers.
+func TestConcurrentListsHaveOnlyTheirOwnValues(t *testing.T) {
+	t.Parallel()
+	s, _ := apitest.StartLocal(t)
+	var lists sync.WaitGroup
+	for i, letter := range []string{"A", "B", "C", "D"} {
+		for key := range 20 * (i + 1) { // below and above api.ChunkSize
+			s.Put(fmt.Sprint("/kv/", letter, "/", key), strings.Repeat(letter, 600)).Want(200)
+		}
+		lists.Go(func() {
+			for range 20 {
+				body := string(s.Get("/kv?values=true&prefix=" + letter).Body)
+				assert.Equal(t, 20*(i+1), strings.Count(body, strings.Repeat(letter, 600)))
+			}
+		})
+	}
+	lists.Wait()
 }
