@@ -3,6 +3,7 @@
 package rolling
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"slices"
@@ -16,53 +17,62 @@ import (
 	"github.com/neogan74/konsul/test/harness"
 )
 
-// BenchmarkCPUOfAPlainPut compares the CPU time of three nodes for single HTTP puts with that of
-// the released commit. The speed of a machine drifts by more than the bound, so the two clusters
-// take short turns, and the median ratio of neighbouring turns counts. Equal clusters differ too,
-// so each round has new ones, which start in the other order.
-func BenchmarkCPUOfAPlainPut(b *testing.B) {
-	const rounds, turns, callers = 16, 6, 64
+// BenchmarkCPUOfPlainRequests compares the CPU time of three nodes for single HTTP requests with that
+// of the released commit. The speed of a machine drifts by more than the difference, so both
+// clusters get their load at the same time. Equal clusters differ too, so each round has new ones,
+// which start in the other order.
+func BenchmarkCPUOfPlainRequests(b *testing.B) {
+	const rounds, bound = 5, 0.95
 	programs := []string{buildReleased(b), harness.Binary(b, harness.Plain)}
-	var ratios []float64
-	alternate := func(n int) []int { return []int{n % 2, 1 - n%2} }
+	methods := []string{http.MethodPut, http.MethodGet}
+	ratios := map[string][]float64{}
 	for round := range rounds {
 		var clusters [2]*harness.Cluster
-		for _, i := range alternate(round) {
+		for _, i := range []int{round % 2, 1 - round%2} {
 			clusters[i] = harness.New(b, harness.Options{Nodes: 3})
 			startWith(clusters[i], programs[i])
-			cpuOfPuts(b, clusters[i], callers) // opens the connections
 		}
-		for turn := range turns {
+		for _, method := range methods {
 			var took [2]time.Duration
-			for _, i := range alternate(turn) {
-				took[i] = cpuOfPuts(b, clusters[i], callers)
+			var both errgroup.Group
+			for i, c := range clusters {
+				both.Go(func() (err error) {
+					took[i], err = cpuOf(b.Context(), c, method)
+					return err
+				})
 			}
-			ratios = append(ratios, float64(took[1])/float64(took[0]))
+			require.NoError(b, both.Wait())
+			ratios[method] = append(ratios[method], float64(took[1])/float64(took[0]))
 		}
 		for _, n := range slices.Concat(clusters[0].Nodes, clusters[1].Nodes) {
 			n.Kill9()
 		}
 	}
-	slices.Sort(ratios)
-	median := ratios[len(ratios)/2]
-	b.ReportMetric(median, "new/old")
-	b.Logf("quartiles of the ratio: %.3f, %.3f", ratios[len(ratios)/4], ratios[3*len(ratios)/4])
-	testkit.AtMost(b, "CPU time of a put, relative to "+released, median, 1.03)
+	for _, method := range methods {
+		slices.Sort(ratios[method])
+		median := ratios[method][rounds/2]
+		b.ReportMetric(median, method+"-new/old")
+		b.Logf("ratios of %s: %.3f", method, ratios[method])
+		testkit.AtMost(b, "CPU time of a "+method+", relative to "+released, median, bound)
+	}
 }
 
-// cpuOfPuts returns the CPU time that the nodes take for 60 puts of 256 bytes from each caller.
-func cpuOfPuts(b *testing.B, c *harness.Cluster, callers int) (took time.Duration) {
-	b.Helper()
+// cpuOf returns the CPU time that the nodes take for a fixed number of puts or gets of 256 bytes.
+func cpuOf(ctx context.Context, c *harness.Cluster, method string) (took time.Duration, err error) {
+	const callers, keys = 64, 300
+	value, requests := []byte(harness.Text(256)), keys
+	if method == http.MethodGet {
+		value, requests = nil, 3*keys
+	}
 	for _, n := range c.Nodes {
 		took -= n.CPU()
 	}
 	var group errgroup.Group
-	value := []byte(harness.Text(256))
 	for caller := range callers {
 		group.Go(func() error {
-			for i := range 60 {
-				target := fmt.Sprintf("/kv/%d/%d", caller, i)
-				response, err := c.Nodes[caller%len(c.Nodes)].Do(b.Context(), http.MethodPut, target, value)
+			for i := range requests {
+				target := fmt.Sprintf("/kv/%d/%d", caller, i%keys)
+				response, err := c.Nodes[caller%len(c.Nodes)].Do(ctx, method, target, value)
 				if err != nil {
 					return err
 				}
@@ -73,9 +83,9 @@ func cpuOfPuts(b *testing.B, c *harness.Cluster, callers int) (took time.Duratio
 			return nil
 		})
 	}
-	require.NoError(b, group.Wait())
+	err = group.Wait()
 	for _, n := range c.Nodes {
 		took += n.CPU()
 	}
-	return took
+	return took, err
 }
