@@ -27,10 +27,16 @@ type cachedScan struct {
 	prefix []byte
 	values bool
 	fn     history.ScanFunc
+	// empty has no keys. A scan of Badger ends only at an existing key, so without this each run in
+	// a deleted range would step over the tombstones of all later ones.
+	empty span
 }
 
 func (v *View) scanCached(prefix, start []byte, values bool, fn history.ScanFunc) (err error) {
-	s := cachedScan{listing{v.list, v.index, names}, v, &v.engine.cache.runs, prefix, values, fn}
+	s := cachedScan{
+		listing: listing{v.list, v.index, names},
+		view:    v, cache: &v.engine.cache.runs, prefix: prefix, values: values, fn: fn,
+	}
 	if values {
 		s.needs = records
 	}
@@ -94,14 +100,21 @@ func (s *cachedScan) visit(entries []cacheEntry) error {
 }
 
 func (s *cachedScan) scanDisk(part span, fn history.ScanFunc) error {
+	if s.empty.contains(part) {
+		return nil
+	}
 	s.view.diskScans++
 	err := s.view.disk.Scan(s.prefix, part.from, s.values, func(key, value []byte, version uint64) error {
 		if bytes.Compare(key, part.to) >= 0 {
+			s.empty = span{part.to, bytes.Clone(key)}
 			return errSpanEnds
 		}
 		return fn(key, value, version)
 	})
-	if errors.Is(err, errSpanEnds) {
+	switch {
+	case err == nil:
+		s.empty = span{part.to, keys.PrefixEnd(s.prefix)}
+	case errors.Is(err, errSpanEnds):
 		return nil
 	}
 	return err

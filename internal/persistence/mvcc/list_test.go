@@ -171,6 +171,23 @@ func TestAListWithValuesCompletesARunOfNames(t *testing.T) {
 	require.Equal(t, []int{1, 1, 0, 1, 0, 0}, scans)
 }
 
+func TestAListStepsOverADeletedRangeOnce(t *testing.T) {
+	t.Parallel()
+	db := openTest(t, Options{InMemory: true})
+	putKeys(t, db, "kv:a/", 10*runKeys)
+	for range 2 {
+		scansOf(t, db, "kv:a/", false)
+	}
+	u := db.NewUpdate(db.Published() + 1)
+	tx := u.At(db.Published() + 1)
+	for i := range 10 * runKeys {
+		tx.Delete(fmt.Appendf(nil, "kv:a/%05d", i))
+	}
+	_, err := u.Commit(tx.Index())
+	require.NoError(t, err)
+	require.Equal(t, 1, scansOf(t, db, "kv:a/", true))
+}
+
 func TestWalksDoNotDisplaceABusyList(t *testing.T) {
 	t.Parallel()
 	db := openTest(t, Options{InMemory: true})

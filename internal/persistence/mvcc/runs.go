@@ -8,7 +8,8 @@ import (
 )
 
 const (
-	// maxRunsBytes bounds a runCache. Each run counts runOverhead, which bounds their number.
+	// maxRunsBytes bounds a runCache. Each run counts runOverhead, which bounds their number, and
+	// covers their spans unless the keys have kilobytes. With the longest keys these add 8 MiB.
 	maxRunsBytes = 4 << 20
 	runOverhead  = 4 << 10
 	// runKeys is the most keys that one fill reads. A run has up to three times as many entries.
@@ -30,6 +31,10 @@ const (
 
 // span is the stored keys from..to, to exclusive. Its bytes never change.
 type span struct{ from, to []byte }
+
+func (s span) contains(part span) bool {
+	return bytes.Compare(s.from, part.from) <= 0 && bytes.Compare(part.to, s.to) <= 0
+}
 
 // run is a range of users' keys that has an entry for each key that was written after index since,
 // also if it was deleted. Unless it knows nothing, it has one for each other existing key, too.
