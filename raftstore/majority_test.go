@@ -202,7 +202,7 @@ func TestAReadWithoutAMajorityEndsAtItsDeadline(t *testing.T) {
 			begin := time.Now()
 			_, _, err := n.Store.View(t.Context(), raftstore.ReadOptions{Deadline: begin.Add(limit)})
 			require.ErrorIs(t, err, raftstore.ErrNoLeader)
-			require.InDelta(t, limit, time.Since(begin), float64(20*time.Millisecond))
+			require.Equal(t, limit, time.Since(begin))
 		}
 	})
 }

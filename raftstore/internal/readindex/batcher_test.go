@@ -119,11 +119,12 @@ func TestAReaderLeavesASlowBatchAtItsDeadline(t *testing.T) {
 	bubble.Serial(t, func(t *testing.T) {
 		b := new(Batcher)
 		b.window.Begin() // an earlier batch never ends
-		for range 2 {    // the second reader joins when the patience of the batch is over
+		// The readers leave before, across and after the end of the batch's patience.
+		for _, limit := range []time.Duration{patience / 10, 2 * patience, 2 * patience} {
 			begin := time.Now()
-			_, err := b.Wait(t.Context(), begin.Add(time.Second))
+			_, err := b.Wait(t.Context(), begin.Add(limit))
 			require.ErrorIs(t, err, context.DeadlineExceeded)
-			require.Equal(t, time.Second, time.Since(begin))
+			require.Equal(t, limit, time.Since(begin))
 		}
 	})
 }
