@@ -30,10 +30,14 @@ func (t *Ticket) NoteArrival() error {
 	now := time.Now()
 	state := t.conn.currentState(t.request.Context(), maxAge)
 	t.arrived = now.Add(-state.Idle)
-	if state.Idle <= freshAge && t.request.ProtoMajor == 1 {
+	if t.isFresh(state) {
 		return nil
 	}
 	return t.abandoned(state)
+}
+
+func (t *Ticket) isFresh(state socket.State) bool {
+	return state.Idle <= freshAge && t.request.ProtoMajor == 1
 }
 
 // CheckClient returns an error if the client may have given up the request. It may then have
@@ -47,6 +51,9 @@ func (t *Ticket) CheckClient() error {
 		return nil
 	}
 	state := t.conn.currentState(t.request.Context(), maxFrameWait)
+	if t.arrived.IsZero() && t.isFresh(state) { // without NoteArrival
+		return nil
+	}
 	if t.isJob || t.waiting != nil { // its client expects to wait
 		state.Idle = 0
 	}

@@ -81,6 +81,12 @@ func startFreezable(t *testing.T) (*freezer, *apitest.Local) {
 }
 
 func TestAWriteThatWaitedInTheSocket(t *testing.T) {
+	const bulk = `{"ops":[{"op":"set","key":"k","value":"old"}]}`
+	asPost := strings.NewReplacer("PUT", "POST", "text/plain", "application/json")
+	requests := map[string]string{
+		"a put":  rawPut("/kv/k", 3, "old"),
+		"a bulk": asPost.Replace(rawPut("/bulk", len(bulk), bulk)),
+	}
 	for name, c := range map[string]struct {
 		frozen          time.Duration
 		closes, applied bool
@@ -90,20 +96,22 @@ func TestAWriteThatWaitedInTheSocket(t *testing.T) {
 		"is dropped after a long silence":            {frozen: 11 * time.Second},
 		"is applied if its client closes right away": {closes: true, applied: true},
 	} {
-		t.Run(name, func(t *testing.T) {
-			bubble.Test(t, func(t *testing.T) {
-				f, node := startFreezable(t)
-				before, thaw := node.Published(), f.freeze()
-				conn := sendRaw(t, f, rawPut("/kv/k", 3, "old"))
-				if c.closes {
-					require.NoError(t, conn.Close())
-				}
-				synctest.Sleep(c.frozen)
-				thaw()
-				synctest.Wait()
-				require.Equal(t, c.applied, node.Published() > before)
+		for kind, request := range requests {
+			t.Run(kind+" "+name, func(t *testing.T) {
+				bubble.Test(t, func(t *testing.T) {
+					f, node := startFreezable(t)
+					before, thaw := node.Published(), f.freeze()
+					conn := sendRaw(t, f, request)
+					if c.closes {
+						require.NoError(t, conn.Close())
+					}
+					synctest.Sleep(c.frozen)
+					thaw()
+					synctest.Wait()
+					require.Equal(t, c.applied, node.Published() > before)
+				})
 			})
-		})
+		}
 	}
 }
 
