@@ -2,6 +2,7 @@ package compare
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -24,6 +25,8 @@ type access struct {
 	token string
 	// cert, key and ca are the files of the members' certificate and its authority.
 	cert, key, ca string
+	// client is nil if each request has its own connection, and ten seconds.
+	client *http.Client
 }
 
 // newAccess creates an authority, and a certificate for members with these names.
@@ -89,8 +92,6 @@ func (a *access) request(ctx context.Context, method, url string, body, result a
 
 // send returns the body of a member's successful response.
 func (a *access) send(ctx context.Context, method, url string, body []byte) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
-	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, method, url, bytes.NewReader(body))
 	if err != nil {
 		return nil, err
@@ -99,8 +100,8 @@ func (a *access) send(ctx context.Context, method, url string, body []byte) ([]b
 	if a.token != "" {
 		req.Header.Set("Authorization", "Bearer "+a.token)
 	}
-	client := &http.Client{Transport: &http.Transport{TLSClientConfig: a.tls, DisableKeepAlives: true}}
-	resp, err := client.Do(req)
+	once := &http.Transport{TLSClientConfig: a.tls, DisableKeepAlives: true}
+	resp, err := cmp.Or(a.client, &http.Client{Transport: once, Timeout: 10 * time.Second}).Do(req)
 	if err != nil {
 		return nil, err
 	}

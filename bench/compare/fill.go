@@ -31,6 +31,7 @@ func konsulFiller(a access, address string) (filler, error) {
 }
 
 func etcdFiller(a access, address string) filler {
+	a.client = &http.Client{Transport: &http.Transport{TLSClientConfig: a.tls, MaxIdleConnsPerHost: 64}}
 	return func(ctx context.Context, keys []string, values [][]byte) error {
 		puts := make([]any, len(keys))
 		for i, key := range keys {
