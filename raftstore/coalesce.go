@@ -19,9 +19,10 @@ type coalescer struct {
 }
 
 const (
-	// longestWait bounds the wait for more proposals: a batch may take seconds when its followers
-	// are slow or leadership is lost.
+	// longestWait replaces the time of a slow batch: one may take seconds when its followers are
+	// slow or leadership is lost.
 	longestWait = 10 * time.Millisecond
+	// manyClients is the size of a batch after which the wait doubles.
 	manyClients = 16
 	// largeBatch is a batch size at which the costs per batch no longer matter.
 	largeBatch = 64

@@ -62,7 +62,7 @@ func isPlain[T ~string | ~[]byte](s T) bool {
 	for ; len(s) >= 8; s = s[8:] {
 		w := uint64(s[0]) | uint64(s[1])<<8 | uint64(s[2])<<16 | uint64(s[3])<<24 |
 			uint64(s[4])<<32 | uint64(s[5])<<40 | uint64(s[6])<<48 | uint64(s[7])<<56
-		// A subtraction sets the high bit of a byte that is too small, and XOR makes an equal one 0.
+		// A subtraction sets the high bit of a byte that is too small. XOR makes an equal one 0.
 		if (w|(w-ones*' ')|((w^ones*'"')-ones)|((w^ones*'\\')-ones))&highBits != 0 {
 			return false
 		}

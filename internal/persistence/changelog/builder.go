@@ -22,7 +22,7 @@ const (
 	keyBlockBytes    = 4 << 10
 	// minBlockKeys keeps the directory of key blocks small if the keys are long.
 	minBlockKeys = 16
-	// namesBytes is the size of builder.names. It is large enough that long keys waste little of it.
+	// namesBytes is the size of builder.names, of which even long keys waste little.
 	namesBytes = 32 << 10
 )
 

@@ -17,8 +17,8 @@ import (
 	"github.com/neogan74/konsul/test/harness"
 )
 
-// BenchmarkCPUOfPlainRequests compares the CPU time of three nodes for single HTTP requests with that
-// of the released commit. The speed of a machine drifts by more than the difference, so both
+// BenchmarkCPUOfPlainRequests compares the CPU time of three nodes for single HTTP requests with
+// that of the released commit. The speed of a machine drifts by more than the difference, so both
 // clusters get their load at the same time. Equal clusters differ too, so each round has new ones,
 // which start in the other order.
 func BenchmarkCPUOfPlainRequests(b *testing.B) {
