@@ -104,8 +104,8 @@ func applyUntil(t *testing.T, dir, point string) {
 	require.ErrorContains(t, err, "killed", "%s: the child was not killed:\n%s", point, out)
 }
 
-// run runs a command that must succeed.
-func run(t *testing.T, name string, args ...string) {
+// mustRun runs a command that must succeed.
+func mustRun(t *testing.T, name string, args ...string) {
 	t.Helper()
 	if out, err := exec.Command(name, args...).CombinedOutput(); err != nil {
 		t.Fatalf("%s %s: %v\n%s\nthis test needs root, mkfs.ext4, mkfs.xfs, xfs_io and loop devices",
@@ -124,20 +124,20 @@ type disk struct {
 func newDisk(t *testing.T, kind string) disk {
 	t.Helper()
 	d := disk{t, filepath.Join(t.TempDir(), "disk"), t.TempDir()}
-	run(t, "truncate", "-s", "2G", d.image)
-	run(t, "mkfs."+kind, "-q", d.image)
-	run(t, "mount", "-o", "loop", d.image, d.mount)
-	t.Cleanup(func() { run(t, "umount", d.mount) })
+	mustRun(t, "truncate", "-s", "2G", d.image)
+	mustRun(t, "mkfs."+kind, "-q", d.image)
+	mustRun(t, "mount", "-o", "loop", d.image, d.mount)
+	t.Cleanup(func() { mustRun(t, "umount", d.mount) })
 	return d
 }
 
 // cutPower omits the flag -f, so the journal is not flushed.
-func (d disk) cutPower() { run(d.t, "xfs_io", "-x", "-c", "shutdown", d.mount) }
+func (d disk) cutPower() { mustRun(d.t, "xfs_io", "-x", "-c", "shutdown", d.mount) }
 
 // replug drops the page cache, and replays the journal.
 func (d disk) replug() {
-	run(d.t, "umount", d.mount)
-	run(d.t, "mount", "-o", "loop", d.image, d.mount)
+	mustRun(d.t, "umount", d.mount)
+	mustRun(d.t, "mount", "-o", "loop", d.image, d.mount)
 }
 
 // fill takes all free space, and returns the file that has it.
@@ -182,8 +182,8 @@ func TestDiskFull(t *testing.T) { inTablesAndBlobs(t, applyOnAFullDisk) }
 func applyOnAFullDisk(t *testing.T, valueSize int) {
 	t.Helper()
 	mount := t.TempDir()
-	run(t, "mount", "-t", "tmpfs", "-o", "size=300m", "tmpfs", mount)
-	t.Cleanup(func() { run(t, "umount", mount) })
+	mustRun(t, "mount", "-t", "tmpfs", "-o", "size=300m", "tmpfs", mount)
+	t.Cleanup(func() { mustRun(t, "umount", mount) })
 	db := openTest(t, Options{Dir: mount, Badger: small})
 	ballast := filepath.Join(mount, "ballast")
 	if err := os.WriteFile(ballast, make([]byte, 180<<20), 0o600); err != nil {
@@ -255,8 +255,8 @@ func replaceOnAFullDisk(t *testing.T, valueSize int) {
 	file := takeSnapshot(t, source, n, testSnapshotHeader)
 	for _, size := range []string{"50m", "60m", "70m", "80m"} {
 		mount := t.TempDir()
-		run(t, "mount", "-t", "tmpfs", "-o", "size="+size, "tmpfs", mount)
-		t.Cleanup(func() { run(t, "umount", mount) })
+		mustRun(t, "mount", "-t", "tmpfs", "-o", "size="+size, "tmpfs", mount)
+		t.Cleanup(func() { mustRun(t, "umount", mount) })
 		db := filled(t, Options{Dir: mount, Badger: small}, 20)
 		before := mustDigest(t, db, 20)
 		if _, err := db.Replace(context.Background(), bytes.NewReader(file)); !errors.Is(err, ErrNoSpace) {
@@ -273,8 +273,8 @@ func TestAFullDiskLeavesAGapInTheHistory(t *testing.T) {
 	dir := t.TempDir()
 	mount := filepath.Join(dir, store.EngineDir, history.Dir)
 	closeDB(t, openTest(t, Options{Dir: dir, Badger: small}))
-	run(t, "mount", "-t", "tmpfs", "-o", "size=1m", "tmpfs", mount)
-	t.Cleanup(func() { run(t, "umount", mount) })
+	mustRun(t, "mount", "-t", "tmpfs", "-o", "size=1m", "tmpfs", mount)
+	t.Cleanup(func() { mustRun(t, "umount", mount) })
 	m := newMachine(t, 1, Options{Dir: dir, Badger: small, History: noDelay})
 	defer m.close()
 	for range 5 {
@@ -285,6 +285,6 @@ func TestAFullDiskLeavesAGapInTheHistory(t *testing.T) {
 	require.NotZero(t, m.oldest, "the disk was never full")
 	m.reopen()
 	m.checkRemainingPast()
-	run(t, "mount", "-o", "remount,size=100m", mount)
+	mustRun(t, "mount", "-o", "remount,size=100m", mount)
 	m.checkHistoryResumes()
 }
