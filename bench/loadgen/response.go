@@ -36,7 +36,7 @@ func (t *HTTPTarget) read(r *http.Response, op *Op) (response, error) {
 		return response{}, err
 	}
 	rest, err := io.Copy(io.Discard, r.Body)
-	code := ""
+	var code string
 	switch {
 	case r.StatusCode >= 300:
 		code = failureCode(r.StatusCode, start)
