@@ -119,8 +119,8 @@ func TestAReaderLeavesASlowBatchAtItsDeadline(t *testing.T) {
 	bubble.Serial(t, func(t *testing.T) {
 		b := new(Batcher)
 		b.window.Begin() // an earlier batch never ends
-		// The readers leave before, across and after the end of the batch's patience.
-		for _, limit := range []time.Duration{patience / 10, 2 * patience, 2 * patience} {
+		// The readers leave before the timer of the batch fires, across that moment, and after it.
+		for _, limit := range []time.Duration{sharedWait / 10, 2 * sharedWait, 2 * sharedWait} {
 			begin := time.Now()
 			_, err := b.Wait(t.Context(), begin.Add(limit))
 			require.ErrorIs(t, err, context.DeadlineExceeded)
