@@ -13,6 +13,7 @@ import (
 	"github.com/tidwall/btree"
 
 	"github.com/neogan74/konsul/internal/disk/filesys"
+	"github.com/neogan74/konsul/internal/disk/writeback"
 	"github.com/neogan74/konsul/internal/failpoint"
 )
 
@@ -30,6 +31,9 @@ const (
 // unchanged, so the write can be repeated.
 type builder struct {
 	file *os.File // nil in memory
+	// grown is writeback.Pacer.Grown for the file, so that a sync has little left to write. It is
+	// nil in memory, and after reopen, which only sealing follows.
+	grown func(n int) error
 	// blocks are the change blocks. Unless pending is empty, it has the changes of the last one.
 	blocks  []changeBlock
 	pending []byte
@@ -88,6 +92,7 @@ func (l *Log) createSegment(from Position, rewrites int) (s *segment, err error)
 	}
 	s.path = s.pathWith(extTemporary)
 	s.open.file, err = os.OpenFile(s.path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	s.open.grown = writeback.NewPacer(s.open.file).Grown
 	return s, err
 }
 
@@ -247,6 +252,12 @@ func (s *segment) flush() error {
 func (s *segment) write(data []byte, done func()) error {
 	if s.path != "" {
 		if _, err := s.open.file.WriteAt(data, s.size); err != nil {
+			return err
+		}
+	}
+	if s.open.grown != nil {
+		if err := s.open.grown(len(data)); err != nil {
+			s.lose(err) // earlier bytes are missing, and a sync would not report that again
 			return err
 		}
 	}
