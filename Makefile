@@ -72,6 +72,7 @@ bench: build bin/etcd ## compare with a current etcd, which it builds; ARGS has 
 
 bin/etcd:
 	go -C bench/etcdserver build -o ../../bin/etcd go.etcd.io/etcd/server/v3
+	go -C bench/etcdserver build -o ../../bin/etcdutl go.etcd.io/etcd/etcdutl/v3
 
 dist: build ## archives, Debian packages and checksums in bin/dist; publishes nothing
 	mkdir -p bin/completions

@@ -92,6 +92,18 @@ func (a *access) request(ctx context.Context, method, url string, body, result a
 
 // send returns the body of a member's successful response.
 func (a *access) send(ctx context.Context, method, url string, body []byte) ([]byte, error) {
+	response, err := a.open(ctx, method, url, body, 10*time.Second)
+	if err != nil {
+		return nil, err
+	}
+	defer response.Close()
+	return io.ReadAll(response)
+}
+
+// open is send for a response that the caller reads. A timeout of 0 means none.
+func (a *access) open(
+	ctx context.Context, method, url string, body []byte, timeout time.Duration,
+) (io.ReadCloser, error) {
 	req, err := http.NewRequestWithContext(ctx, method, url, bytes.NewReader(body))
 	if err != nil {
 		return nil, err
@@ -101,17 +113,14 @@ func (a *access) send(ctx context.Context, method, url string, body []byte) ([]b
 		req.Header.Set("Authorization", "Bearer "+a.token)
 	}
 	once := &http.Transport{TLSClientConfig: a.tls, DisableKeepAlives: true}
-	resp, err := cmp.Or(a.client, &http.Client{Transport: once, Timeout: 10 * time.Second}).Do(req)
-	if err != nil {
-		return nil, err
-	}
-	defer resp.Body.Close()
-	b, err := io.ReadAll(resp.Body)
+	resp, err := cmp.Or(a.client, &http.Client{Transport: once, Timeout: timeout}).Do(req)
 	if err != nil {
 		return nil, err
 	}
 	if resp.StatusCode >= 300 {
-		return nil, fmt.Errorf("%s %s: %s: %.200s", method, url, resp.Status, b)
+		defer resp.Body.Close()
+		text, _ := io.ReadAll(io.LimitReader(resp.Body, 200)) // the status is the error
+		return nil, fmt.Errorf("%s %s: %s: %s", method, url, resp.Status, text)
 	}
-	return b, nil
+	return resp.Body, nil
 }

@@ -2,6 +2,7 @@ package compare
 
 import (
 	"context"
+	crand "crypto/rand"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -47,6 +48,15 @@ func randomValue(rnd *rand.ChaCha8, size int) []byte {
 	value := make([]byte, size)
 	_, _ = rnd.Read(value) // never fails
 	return value
+}
+
+// randomValues returns a function that returns a new random value. It is safe for concurrent use.
+func randomValues(size int) func(key uint64) []byte {
+	return func(uint64) []byte {
+		value := make([]byte, size)
+		_, _ = crand.Read(value) // never fails
+		return value
+	}
 }
 
 // fill writes every key of d once, in batches of at most most keys, several at a time.

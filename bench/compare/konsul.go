@@ -20,6 +20,7 @@ import (
 type konsul struct {
 	processes
 	access
+	binary    string
 	about     string
 	addresses []string
 	leader    string
@@ -66,14 +67,18 @@ func startKonsul(ctx context.Context, cfg *config, dir, kind string, secure bool
 	if err != nil {
 		return nil, err
 	}
-	k := &konsul{about: output(binary, "version"), kind: kind, padding: cfg.padding()}
-	hosts := hostsOf(cfg.network, konsuls[kind].number, cfg.size(), secure)
+	k := &konsul{binary: binary, about: output(binary, "version"), kind: kind, padding: cfg.padding()}
+	hosts := hostsOf(cfg.network, numberOf(kind), cfg.size(), secure)
 	if err := checkFree(hosts, "8500"); err != nil {
 		return nil, err
 	}
 	env := []string{fmt.Sprint("KONSUL_BOOTSTRAP_EXPECT=", len(hosts)), "KONSUL_SYNC_WRITES=true"}
 	if len(hosts) > 1 {
 		env = append(env, "KONSUL_JOIN="+strings.Join(hosts, ":8500,")+":8500")
+	}
+	if cfg.joins != nil {
+		join := strings.ReplaceAll(strings.Join(cfg.joins.members(0), ","), k.scheme(), "")
+		env = append(env, "KONSUL_BOOTSTRAP_EXPECT=0", "KONSUL_JOIN="+join, "KONSUL_RAFT_NODE_ID="+hosts[0])
 	}
 	env = append(env, extra...)
 	if secure {
@@ -92,7 +97,14 @@ func startKonsul(ctx context.Context, cfg *config, dir, kind string, secure bool
 		k.addresses = append(k.addresses, k.scheme()+host+":8500")
 		own := append([]string{"KONSUL_HOST=" + host, "KONSUL_RAFT_BIND_ADDR=" + host + ":7000"}, env...)
 		own = append(own, "KONSUL_RAFT_ADVERTISE_ADDR="+peers[i])
-		if err := k.add(filepath.Join(dir, fmt.Sprint(i+1)), own, cfg.command(i, binary, "agent")...); err != nil {
+		home := filepath.Join(dir, fmt.Sprint(i+1))
+		if cfg.backup != "" {
+			err = runTool(ctx, home, own, binary, "backup", "restore", cfg.backup, "--data-dir", "data")
+		}
+		if err == nil {
+			err = k.add(home, own, cfg.command(i, binary, "agent")...)
+		}
+		if err != nil {
 			k.stop()
 			return nil, err
 		}

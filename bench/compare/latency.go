@@ -42,13 +42,24 @@ type latencyCase struct {
 	rate      int
 }
 
-func parseLatency(args []string) (*latencyRun, error) {
-	r := &latencyRun{
-		config:   config{keys: latencyKeys, syncDelay: latencySyncDelay},
+func newLatencyRun(cfg config) *latencyRun {
+	cfg.keys = latencyKeys
+	cfg.syncDelay = latencySyncDelay
+	return &latencyRun{
+		config:   cfg,
 		versions: map[string]string{},
 		delays:   map[time.Duration][]delays{},
 		results:  map[latencyCase][]latencyResult{},
 	}
+}
+
+// fillPool creates the values, once their size is known.
+func (r *latencyRun) fillPool() {
+	r.pool = randomValue(rand.NewChaCha8([32]byte{}), r.valueSize+valueOffsets)
+}
+
+func parseLatency(args []string) (*latencyRun, error) {
+	r := newLatencyRun(config{})
 	f := flag.NewFlagSet("bench latency", flag.ContinueOnError)
 	f.StringVar(&r.binary, "konsul", "bin/konsul", "the Konsul binary")
 	f.StringVar(&r.before, "before", "bin/konsul-before", "the binary of the system konsul-before")
@@ -97,7 +108,7 @@ func runLatency(ctx context.Context, args []string, etcd EtcdClient) error {
 		return errors.New("this benchmark delays syncs with strace: install it, on Linux")
 	}
 	r.etcdClient = etcd
-	r.pool = randomValue(rand.NewChaCha8([32]byte{}), r.valueSize+valueOffsets)
+	r.fillPool()
 	if err := r.isolate(); err != nil {
 		return err
 	}

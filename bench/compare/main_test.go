@@ -3,7 +3,7 @@ package compare
 import (
 	"testing"
 
-	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/test/harness"
 )
 
-func TestMain(m *testing.M) { testkit.Main(m) }
+func TestMain(m *testing.M) { harness.Main(m) }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"os"
 	"os/exec"
@@ -52,11 +53,18 @@ type system interface {
 	process(position int) *harness.Process
 	// startAgain starts a member that has ended.
 	startAgain(position int) error
+	// read returns a member's own copy of a value.
+	read(ctx context.Context, address, key string) ([]byte, error)
+	// download writes a backup to w.
+	download(ctx context.Context, w io.Writer) error
+	// admit prepares for a new member on this host, and returns the call that removes it again.
+	admit(ctx context.Context, host string) (remove func() error, err error)
 	// delayed needs config.roundTrip and config.syncDelay.
 	delayed() ([]delayCount, error)
 	diskUse() int64
 	pids() []int
 	running() error
+	ready(ctx context.Context, check func() error) error
 	stop()
 }
 
@@ -82,6 +90,17 @@ const secureSuffix = "-secure"
 func sendsSingle(name string) bool {
 	kind := strings.TrimSuffix(name, secureSuffix)
 	return kind == etcdGateway || konsuls[kind].single
+}
+
+// numberOf returns the number of a kind of system, for hostsOf.
+func numberOf(kind string) int {
+	switch kind {
+	case "etcd":
+		return 2
+	case etcdGateway:
+		return 30
+	}
+	return konsuls[kind].number
 }
 
 // hostsOf returns the addresses of the members of a system.
@@ -189,13 +208,34 @@ func (c *config) command(position int, argv ...string) []string {
 	return append([]string{"setpriv", "--regid", group, "--keep-groups", "--pdeathsig", "keep"}, argv...)
 }
 
+// environment adds the basic variables to env. A program inherits no settings of the user.
+func environment(home string, env []string) []string {
+	return append([]string{"PATH=" + os.Getenv("PATH"), "HOME=" + home}, env...)
+}
+
+// runTool runs a program in dir, which it creates, and waits for its end.
+func runTool(ctx context.Context, dir string, env []string, argv ...string) error {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return err
+	}
+	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
+	cmd.Dir = dir
+	cmd.Env = append(environment(dir, env), "TMPDIR="+dir)
+	begin := time.Now()
+	if text, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("running %s: %w\n%s", strings.Join(argv, " "), err, text)
+	}
+	fmt.Fprintf(os.Stderr, "%s took %.2f s\n", filepath.Base(argv[0]), time.Since(begin).Seconds())
+	return nil
+}
+
 // add starts one member with its output in dir/log.
 func (p *processes) add(dir string, env []string, argv ...string) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
 	log := filepath.Join(dir, "log")
-	env = append([]string{"PATH=" + os.Getenv("PATH"), "HOME=" + dir}, env...)
+	env = environment(dir, env)
 	start := func() (*harness.Process, error) { return harness.StartProcess(argv, env, dir, log) }
 	m, err := start()
 	if err != nil {
