@@ -71,30 +71,20 @@ func (c *Chain) verify(r io.Reader, checkSpace func(snapshot.Footer) error) (sna
 		if checkSpace == nil {
 			return src
 		}
-		return &measured{Source: src, checkSpace: checkSpace}
+		var unpacked, next uint64
+		return snapshot.Filter(src, func(r snapshot.Record) (bool, error) {
+			unpacked += uint64(len(r.Key) + len(r.Value))
+			if unpacked <= next {
+				return true, nil
+			}
+			next = unpacked + unpackStep
+			return true, checkSpace(snapshot.Footer{Bytes: unpacked})
+		})
 	})
 }
 
 // unpackStep is the number of unpacked bytes between two calls of checkSpace.
 const unpackStep = 64 << 20
-
-// measured counts the bytes that a file unpacks to.
-type measured struct {
-	snapshot.Source
-	checkSpace  func(snapshot.Footer) error
-	bytes, next uint64
-}
-
-// Next implements snapshot.Source.
-func (m *measured) Next() (snapshot.Record, error) {
-	r, err := m.Source.Next()
-	m.bytes += uint64(len(r.Key) + len(r.Value))
-	if err == nil && m.bytes > m.next {
-		m.next = m.bytes + unpackStep
-		err = m.checkSpace(snapshot.Footer{Bytes: m.bytes})
-	}
-	return r, err
-}
 
 // Footer returns the footer of the merged state. With increments, it reads the chain again, so no
 // Source may be in use.

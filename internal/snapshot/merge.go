@@ -1,21 +1,11 @@
 package snapshot
 
 import (
-	"bufio"
 	"bytes"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 )
-
-// Source returns the records of one state in strictly ascending order of key. Next returns
-// io.EOF only after everything it returned is verified; a record is valid until the next call.
-// *Reader implements Source.
-type Source interface {
-	Header() Header
-	Next() (Record, error)
-}
 
 // ErrChain means that files which are each intact do not form a chain. It is wrapped with the
 // files and the reason.
@@ -144,69 +134,4 @@ func (m *Merge) next() (Record, int) {
 		}
 	}
 	return r, best
-}
-
-// Copy writes all records of src as one file to w.
-func Copy(w io.Writer, src Source) (Footer, error) {
-	sw, err := NewWriter(w, src.Header())
-	if err != nil {
-		return Footer{}, err
-	}
-	for {
-		r, err := src.Next()
-		if errors.Is(err, io.EOF) {
-			return sw.Close()
-		}
-		if err != nil {
-			return Footer{}, err
-		}
-		if err := sw.Write(r); err != nil {
-			return Footer{}, err
-		}
-	}
-}
-
-// Verify reads a complete file and returns its header and footer. After an error the caller
-// must use nothing of the file.
-func Verify(r io.Reader) (Header, Footer, error) {
-	return VerifyWith(r, func(src Source) Source { return src })
-}
-
-// VerifyWith is Verify with the records read through check, whose errors are returned as they
-// are.
-func VerifyWith(r io.Reader, check func(Source) Source) (Header, Footer, error) {
-	sr, err := NewReader(r)
-	if err != nil {
-		return Header{}, Footer{}, err
-	}
-	src := check(sr)
-	for {
-		if _, err := src.Next(); errors.Is(err, io.EOF) {
-			return sr.Header(), sr.Footer(), nil
-		} else if err != nil {
-			return Header{}, Footer{}, err
-		}
-	}
-}
-
-// PeekHeader reads the header of a file without consuming it from r, whose buffer must have
-// MaxHeaderBytes. The header is not verified.
-func PeekHeader(r *bufio.Reader) (Header, error) {
-	fixed, err := r.Peek(fixedHeader)
-	if err != nil && !errors.Is(err, io.EOF) {
-		return Header{}, fmt.Errorf("reading snapshot: %w", err)
-	}
-	size := 0
-	if len(fixed) == fixedHeader {
-		size = int(min(binary.BigEndian.Uint32(fixed[10:]), maxHeaderLen))
-	}
-	front, err := r.Peek(fixedHeader + size)
-	if err != nil && !errors.Is(err, io.EOF) {
-		return Header{}, fmt.Errorf("reading snapshot: %w", err)
-	}
-	sr, err := NewReader(bytes.NewReader(front))
-	if err != nil {
-		return Header{}, err
-	}
-	return sr.Header(), nil
 }

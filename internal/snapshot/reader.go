@@ -59,6 +59,28 @@ func NewReader(r io.Reader) (*Reader, error) {
 	return sr, nil
 }
 
+// PeekHeader reads the header of a file without consuming it from r, whose buffer must have
+// MaxHeaderBytes. The header is not verified.
+func PeekHeader(r *bufio.Reader) (Header, error) {
+	fixed, err := r.Peek(fixedHeader)
+	if err != nil && !errors.Is(err, io.EOF) {
+		return Header{}, fmt.Errorf("reading snapshot: %w", err)
+	}
+	size := 0
+	if len(fixed) == fixedHeader {
+		size = int(min(binary.BigEndian.Uint32(fixed[10:]), maxHeaderLen))
+	}
+	front, err := r.Peek(fixedHeader + size)
+	if err != nil && !errors.Is(err, io.EOF) {
+		return Header{}, fmt.Errorf("reading snapshot: %w", err)
+	}
+	sr, err := NewReader(bytes.NewReader(front))
+	if err != nil {
+		return Header{}, err
+	}
+	return sr.Header(), nil
+}
+
 func (sr *Reader) readHeader() error {
 	var fixed [14]byte
 	n, err := io.ReadFull(sr.in, fixed[:])
