@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"hash/crc64"
 	"io"
 	"os"
 	"path/filepath"
@@ -86,12 +85,15 @@ func (s *Store) Verify(meta *raft.SnapshotMeta) (snapshot.Header, error) {
 			return snapshot.Header{}, err
 		}
 	}
-	_, rc, err := s.Open(meta.ID) // reads all of it
+	_, rc, err := s.Open(meta.ID)
 	if err != nil {
 		return snapshot.Header{}, err
 	}
 	defer rc.Close()
 	r, err := snapshot.NewReader(rc)
+	if err == nil {
+		_, err = io.Copy(io.Discard, rc)
+	}
 	if err != nil {
 		return snapshot.Header{}, err
 	}
@@ -132,33 +134,27 @@ func (s *Store) Unlisted(list []*raft.SnapshotMeta) (ids []string, newest uint64
 	return ids, newest, nil
 }
 
-// verifySlowly reads a snapshot's file against the checksum in meta, at most rate bytes a second.
+// verifySlowly reads a snapshot's file against its checksum, at most rate bytes a second.
 // It returns nil if it stops early, because ctx has ended or the snapshot was removed.
-func (s *Store) verifySlowly(ctx context.Context, meta fileMeta, rate int64) error {
-	f, err := os.Open(filepath.Join(s.dir, meta.ID, dataFile))
+func (s *Store) verifySlowly(ctx context.Context, id string, rate int64) error {
+	meta, f, err := s.openVerified(id)
 	if err != nil {
 		return err
 	}
 	defer f.Close() // only read
-	sum := crc64.New(crc64.MakeTable(crc64.ECMA))
 	buf := make([]byte, min(max(meta.Size, 1), 1<<20))
 	for {
 		n, err := f.Read(buf)
-		sum.Write(buf[:n])
 		if errors.Is(err, io.EOF) {
-			break
+			return nil
 		}
 		if err != nil {
 			return fmt.Errorf("reading %s: %w", dataFile, err)
 		}
 		running := sleep.For(ctx, time.Duration(n)*time.Second/time.Duration(rate)) == nil
-		exists, _ := s.Has(meta.ID) // an open file would keep its disk space
+		exists, _ := s.Has(id) // an open file would keep its disk space
 		if !running || !exists {
 			return nil
 		}
 	}
-	if !bytes.Equal(sum.Sum(nil), meta.CRC) {
-		return fmt.Errorf("%s does not match its checksum", dataFile)
-	}
-	return nil
 }
