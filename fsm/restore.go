@@ -20,10 +20,39 @@ import (
 // the last entries had no effect on the state.
 type Indexed interface{ SnapshotIndex() uint64 }
 
-// Restore replaces the complete state by a snapshot. The engine writes it to a
-// new directory, verifies it and switches over, so a crash leaves the old state
-// or the new one. A failure ends the process, because Raft would apply later
-// entries to the wrong state, unless the node stops anyway.
+// received is a draft with the state of a leader's snapshot.
+type received struct {
+	header snapshot.Header
+	draft  *store.Draft
+}
+
+// Receive builds a draft from a leader's snapshot while that arrives, so that its Restore only has
+// to switch. It reports whether that has succeeded; if not, a part of src may be unread. Call
+// DiscardReceived when Raft is done with the snapshot.
+func (f *FSM) Receive(src snapshot.Source) bool {
+	f.DiscardReceived()
+	if f.committing.Load() != nil {
+		return false // it is probably the fast-forward, whose state the COMMIT is building
+	}
+	draft, err := f.db.Store().NewDraft(f.ctx, src)
+	if err != nil {
+		f.log.Debug("cannot build an engine while the snapshot arrives", "error", err)
+		return false
+	}
+	f.received.Store(&received{src.Header(), draft})
+	return true
+}
+
+// DiscardReceived removes the draft of Receive, unless Restore has used it.
+func (f *FSM) DiscardReceived() {
+	if r := f.received.Swap(nil); r != nil {
+		r.draft.Discard()
+	}
+}
+
+// Restore replaces the complete state by a snapshot, which it reads only if Receive has not. A
+// crash leaves the old state or the new one. A failure ends the process, because Raft would apply
+// later entries to the wrong state, unless the node stops anyway.
 // Subscriptions from before the snapshot end with ErrGap, or with ErrReset if they miss a restore.
 func (f *FSM) Restore(rc io.ReadCloser) error {
 	start := time.Now()
@@ -41,7 +70,7 @@ func (f *FSM) Restore(rc io.ReadCloser) error {
 }
 
 func (f *FSM) replace(rc io.ReadCloser) (snapshot.Header, error) {
-	defer rc.Close() // it was only read, and verified to its end
+	defer rc.Close() // it was only read
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	in := bufio.NewReaderSize(rc, snapshot.MaxHeaderBytes)
@@ -54,6 +83,12 @@ func (f *FSM) replace(rc io.ReadCloser) (snapshot.Header, error) {
 	f.hub.Suspend()
 	header, _ := snapshot.PeekHeader(in) // Replace returns the error
 	err := f.replaceEngine(header, func() (err error) {
+		if r := f.received.Swap(nil); r != nil {
+			if r.header == header {
+				return f.db.SwitchTo(f.ctx, r.draft, header)
+			}
+			r.draft.Discard()
+		}
 		header, err = f.db.Replace(f.ctx, in)
 		return err
 	})

@@ -5,10 +5,6 @@ import (
 	"fmt"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
-	"github.com/neogan74/konsul/fsm/command"
-	"github.com/neogan74/konsul/internal/persistence/store"
 	"github.com/neogan74/konsul/internal/snapshot"
 )
 
@@ -16,20 +12,6 @@ import (
 // can be taken back. The caller saves and removes these states.
 func WithHold() Option {
 	return func(f *FSM) { f.holds = true }
-}
-
-// checkAndSync is c.check. Meanwhile it makes the state durable, for which hold would otherwise
-// lengthen the pause of writes.
-func (f *FSM) checkAndSync(c *restoreCommit) (res *command.Result, backup *snapshot.Header, err error) {
-	var sync errgroup.Group
-	if f.holds {
-		sync.Go(func() error { return f.db.MakeDurable(context.Background(), c.view.Index()) })
-	}
-	res, backup, err = c.check()
-	if syncErr := sync.Wait(); err == nil && !store.IsNoSpace(syncErr) { // hold waits for space
-		err = syncErr
-	}
-	return res, backup, err
 }
 
 // hold holds the state before c, which the state at the index restore is about to replace.

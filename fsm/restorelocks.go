@@ -41,7 +41,7 @@ type lockDelay struct {
 // a key has a delay.
 func (c *restoreCommit) lockDelays(now int64) (*lockDelays, error) {
 	d := &lockDelays{view: c.view, now: now, byKey: map[string]*lockDelay{}}
-	d.others.running = c.times.locksDelayedUntil - c.times.now
+	d.others.running = c.prepared.times.locksDelayedUntil - c.prepared.times.now
 	if err := errors.Join(d.addRunning(), d.addHeld()); err != nil {
 		return nil, err
 	}

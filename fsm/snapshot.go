@@ -107,7 +107,7 @@ func (p *pinned) write(sink io.Writer) (size int64, err error) {
 }
 
 // WriteRecovered writes a snapshot of the state after a recovery to w. The event's index must be
-// above that of every entry (mvcc.WriteContinued). It does not make the engine durable, so the next
+// above that of every entry (mvcc.Continued). It does not make the engine durable, so the next
 // start restores the snapshot.
 func (f *FSM) WriteRecovered(ctx context.Context, w io.Writer, event *record.LogEvent) error {
 	var backup sync.WaitGroup
@@ -122,7 +122,7 @@ func (f *FSM) WriteRecovered(ctx context.Context, w io.Writer, event *record.Log
 	if err != nil {
 		return err
 	}
-	_, err = mvcc.WriteContinued(w, mvcc.WithLogEvent(state, event), event.Index)
+	_, err = snapshot.Copy(w, mvcc.Continued(mvcc.WithLogEvent(state, event), event.Index))
 	return err
 }
 

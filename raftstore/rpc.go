@@ -18,7 +18,7 @@ import (
 	"github.com/neogan74/konsul/raftstore/timing"
 )
 
-// The methods of this package on internal/peer. Package restore has 5, 9 and 21, and package
+// The methods of this package on internal/peer. Package restore has 5, 9, 21 and 24, and package
 // replaced 22 and 23. Other packages' ids start at 100.
 const (
 	methodApply        uint16 = 1  // an encoded command -> timing.Stages and command.Result; leader

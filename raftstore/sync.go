@@ -131,8 +131,8 @@ func (s *syncer) writeCopy(ctx context.Context, dir string) (out Synced, err err
 		if err != nil {
 			return err
 		}
-		_, err = mvcc.WriteContinued(startup.UntilDone(ctx, backup.WithSpaceCheck(w, checkSpace)), records,
-			continued.Index)
+		_, err = snapshot.Copy(startup.UntilDone(ctx, backup.WithSpaceCheck(w, checkSpace)),
+			mvcc.Continued(records, continued.Index))
 		return err
 	})
 	if err != nil {

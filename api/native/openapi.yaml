@@ -2955,7 +2955,7 @@ components:
       type: object
       required: [phase]
       properties:
-        phase: {type: string, description: "Known values: `none`, `replicating`, `verifying`, `building`, `finishing`."}
+        phase: {type: string, description: "Known values: `none`, `replicating`, `preparing`, `verifying`, `building`, `finishing`."}
         done_bytes: {type: integer, format: int64, description: "The part of the backup that this phase has processed, rounded up to 512 KiB."}
         total_bytes: {type: integer, format: int64, description: "The size of the backup, rounded up to 512 KiB."}
     RestoreResult:

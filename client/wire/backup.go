@@ -161,9 +161,12 @@ const (
 	RestoreNone = "none"
 	// RestoreReplicating means that the node receives the backup through the log.
 	RestoreReplicating = "replicating"
-	// RestoreVerifying means that the node checks its copy. The pause of writes begins.
+	// RestorePreparing means that the node checks its copy and builds most of the new state, while
+	// writes continue.
+	RestorePreparing = "preparing"
+	// RestoreVerifying means that the node has not finished that, and writes wait for it.
 	RestoreVerifying = "verifying"
-	// RestoreBuilding means that the node builds the new state and switches to it.
+	// RestoreBuilding means that the node completes the new state and switches to it. Writes wait.
 	RestoreBuilding = "building"
 	// RestoreFinishing means that the node has the new state, and waits for the snapshot that
 	// fast-forwards its log.
@@ -184,8 +187,9 @@ type RestoreProgress struct {
 func (p RestoreProgress) Activity() string {
 	return map[string]string{
 		RestoreReplicating: "copying to all nodes",
+		RestorePreparing:   "preparing the new state",
 		RestoreVerifying:   "verifying the copy (writes pause)",
-		RestoreBuilding:    "building the state (writes pause)",
+		RestoreBuilding:    "switching to the new state (writes pause)",
 		RestoreFinishing:   "saving snapshots (writes pause)",
 	}[p.Phase]
 }

@@ -45,7 +45,7 @@ func installState(t *testing.T, l, from *apitest.Local, continueAt uint64) {
 		r, err := snapshot.NewReader(file)
 		require.NoError(t, err)
 		file = new(bytes.Buffer)
-		_, err = mvcc.WriteContinued(file, r, continueAt)
+		_, err = snapshot.Copy(file, mvcc.Continued(r, continueAt))
 		require.NoError(t, err)
 	}
 	require.NoError(t, l.FSM.Restore(io.NopCloser(file)))

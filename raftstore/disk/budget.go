@@ -109,6 +109,15 @@ func (d *Monitor) FitsAboveReserve(what string, need int64) error {
 	return d.fits(what, need, d.reserve)
 }
 
+// AboveReserve returns the largest need for which FitsAboveReserve succeeds now.
+func (d *Monitor) AboveReserve() int64 {
+	free, unlimited := datadir.HasSpace(d.dir, math.MaxInt64, d.reserve)
+	if unlimited || d.dir == "" {
+		return math.MaxInt64
+	}
+	return free - d.reserve
+}
+
 // fits returns ErrDiskFull unless keep bytes stay free after need more bytes are written.
 func (d *Monitor) fits(what string, need, keep int64) error {
 	if d.dir == "" {

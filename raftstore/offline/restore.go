@@ -88,8 +88,8 @@ func markIfNeverJoined(cfg raftstore.Config) error {
 	return datadir.MarkUnused(dir)
 }
 
-// makeDataDir writes a node's identity, a snapshot with it as the only voter, and a log with
-// the snapshot's term. The first start builds the engine from the snapshot.
+// makeDataDir writes a node's identity, a snapshot with it as the only voter, a log with the
+// snapshot's term, and an engine with the snapshot's state.
 func makeDataDir(
 	ctx context.Context, cfg raftstore.Config, src snapshot.Source, statedName string,
 ) (clusterID string, err error) {
@@ -128,31 +128,60 @@ func makeDataDir(
 		Configuration:      conf,
 		ConfigurationIndex: index,
 	}
-	var written snapshot.Footer
-	err = startup.Create(cfg.Files(), keys, meta, func(w io.Writer) (err error) {
-		written, err = mvcc.WriteContinued(startup.UntilDone(ctx, w), state, index)
-		return err
+	err = startup.Create(cfg.Files(), keys, meta, func(w io.Writer) error {
+		return writeState(ctx, cfg, keys, startup.UntilDone(ctx, w), mvcc.Continued(state, index))
 	})
 	if err != nil {
-		return "", err
-	}
-	if err := checkSpaceToStart(cfg, written); err != nil {
 		return "", err
 	}
 	return clusterID, filesys.Sync(cfg.DataDir)
 }
 
-// checkSpaceToStart returns raftstore.ErrDiskFull unless the first start can build its engine and
-// then accept writes. The snapshot is compressed, so the engine can be many times larger.
-func checkSpaceToStart(cfg raftstore.Config, state snapshot.Footer) error {
-	engine := store.ReplaceBytes(state.Records, state.Bytes) + cfg.Badger.LogSpace()
+// writeState writes a state to w as a snapshot, and to the engine, in one pass. It returns
+// raftstore.ErrDiskFull unless a node can then start and accept writes.
+func writeState(
+	ctx context.Context, cfg raftstore.Config, keys *encryption.Directory, w io.Writer, state snapshot.Source,
+) error {
+	file, err := snapshot.NewWriter(w, state.Header())
+	if err != nil {
+		return err
+	}
+	written := snapshot.Filter(state, func(r snapshot.Record) (bool, error) { return true, file.Write(r) })
+	engineErr := buildEngine(ctx, cfg, keys, written)
+	if engineErr != nil && !store.IsNoSpace(engineErr) {
+		return engineErr
+	}
+	if err := snapshot.Drain(written); err != nil { // the error for a lack of space has the whole size
+		return errors.Join(engineErr, err)
+	}
+	footer, err := file.Close()
+	if err != nil {
+		return err
+	}
+	engine := cfg.Badger.LogSpace()
+	if engineErr != nil { // the snapshot is compressed, so the engine can be many times larger
+		engine += store.ReplaceBytes(footer.Records, footer.Bytes)
+	}
 	if free, ok := datadir.HasSpace(cfg.DataDir, engine, cfg.MinFreeSpace); !ok {
 		need := engine + cfg.MinFreeSpace
 		return fmt.Errorf("%w: %d MiB are free, but the node needs %d MiB to start (%d for its engine, "+
 			"and %d for persistence.min_free_space): free some space or use a larger disk, and repeat the restore",
 			raftstore.ErrDiskFull, free>>20, need>>20, engine>>20, cfg.MinFreeSpace>>20)
 	}
-	return nil
+	return engineErr
+}
+
+// buildEngine gives the new data directory an engine with a state.
+func buildEngine(ctx context.Context, cfg raftstore.Config, keys *encryption.Directory, state snapshot.Source) error {
+	db, err := startup.OpenEngine(cfg.Files(), keys)
+	if err != nil {
+		return err
+	}
+	draft, err := db.Store().NewDraft(ctx, state)
+	if err == nil {
+		err = db.SwitchTo(ctx, draft, state.Header())
+	}
+	return errors.Join(err, db.Close())
 }
 
 // newClusterState is the state of src in a cluster of its own.

@@ -28,12 +28,13 @@ type proposer struct {
 	seq     uint64
 	sum     hash.Hash
 	// enter is called at the start of the commit. checkSpace is called before it, because replicas
-	// cannot refuse the entry.
+	// cannot refuse the entry. prepare follows checkSpace, with the index of the last piece.
 	enter      func(state)
 	checkSpace func(context.Context, Space) error
+	prepare    func(context.Context, uint64)
 	warn       func(msg string, args ...any)
 	ctx        context.Context // of run, for Write
-	begun      bool
+	lastStep   uint64          // the index of its entry; 0 before the BEGIN
 }
 
 // Choices are the client's options for one restore.
@@ -54,6 +55,7 @@ func newProposer(id, node string, c Choices, apply Apply) *proposer {
 	return &proposer{
 		apply: apply, id: id, node: node, choices: c, sum: sha256.New(), warn: func(string, ...any) {},
 		enter: func(state) {}, checkSpace: func(context.Context, Space) error { return nil },
+		prepare: func(context.Context, uint64) {},
 	}
 }
 
@@ -66,7 +68,7 @@ func Propose(ctx context.Context, src snapshot.Source, c Choices, node string, a
 func (p *proposer) run(ctx context.Context, src snapshot.Source) (index uint64, err error) {
 	p.ctx = ctx
 	defer func() {
-		if err != nil && p.begun && !errors.Is(err, status.ErrOutcomeUnknown) {
+		if err != nil && p.lastStep > 0 && !errors.Is(err, status.ErrOutcomeUnknown) {
 			p.abort()
 		}
 	}()
@@ -77,7 +79,11 @@ func (p *proposer) run(ctx context.Context, src snapshot.Source) (index uint64, 
 	if err := p.checkSpace(ctx, spaceAfterUpload(footer)); err != nil {
 		return 0, err
 	}
+	p.prepare(ctx, p.lastStep)
 	failpoint.Hit("restore.after-upload")
+	if err := ctx.Err(); err != nil {
+		return 0, fmt.Errorf("preparing the restore: %w", err)
+	}
 	// The clock is read last: the backup's cluster may have run during the upload.
 	next, err := snapshot.NextIndex(src.Header(), time.Now(), p.warn)
 	if err != nil {
@@ -107,7 +113,6 @@ func (p *proposer) upload(src snapshot.Source) (snapshot.Footer, error) {
 	if err := p.step(&command.Restore{Step: command.Restore_BEGIN, Node: p.node}); err != nil {
 		return snapshot.Footer{}, err
 	}
-	p.begun = true
 	failpoint.Hit("restore.after-begin")
 	w := bufio.NewWriterSize(p, command.MaxRestoreChunk)
 	footer, err := snapshot.Copy(w, src)
@@ -141,6 +146,7 @@ func (p *proposer) step(m *command.Restore) error {
 	if err != nil {
 		return fmt.Errorf("preparing the restore: %w", err)
 	}
+	p.lastStep = res.Index
 	return nil
 }
 

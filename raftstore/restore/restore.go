@@ -37,9 +37,9 @@ import (
 //	  |                          |
 //	  +--- error: ABORT entry ---+--> done, without effect
 //
-// The node that received the request uploads, commits and waits. The leader fast-forwards the log.
-// Every member builds the new state when it applies the COMMIT entry. All of it is in the log, so
-// another leader continues where one stopped.
+// The node that received the request uploads, lets the members prepare, commits and waits. The
+// leader fast-forwards the log. Every member switches to the new state when it applies the COMMIT
+// entry. All of it is in the log, so another leader continues where one stopped.
 type state string
 
 const (
@@ -116,6 +116,7 @@ func (r *Restorer) Restore(ctx context.Context, src snapshot.Source, c Choices) 
 	}
 	p := newProposer(id, r.NodeID, c, r.retry)
 	p.checkSpace = func(ctx context.Context, s Space) error { return r.checkMembersSpace(ctx, s, s) }
+	p.prepare = r.prepareMembers
 	p.enter = r.enter
 	p.warn = r.Logger.Warn
 	index, err := p.run(ctx, statecheck.Backup(src))

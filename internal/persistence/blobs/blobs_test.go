@@ -142,7 +142,7 @@ func TestAllDamageIsFound(t *testing.T) {
 		t.Helper()
 		files, err := Open(e.dir, nil, list, 1)
 		if err == nil {
-			err = files.Verify(func(int64) error { return nil })
+			err = files.Verify(nil, func(int64) error { return nil })
 			files.Close()
 		}
 		require.ErrorIs(t, err, badgerfiles.ErrCorrupt)
@@ -307,7 +307,7 @@ func TestReadsAndWritesContinueDuringCollections(t *testing.T) {
 			for i := uint64(0); !stop.Load(); i++ {
 				version := aboveWatermark + i%200
 				putErr := e.Put([]byte("new"), version, recordAt(version))
-				verifyErr := e.Verify(func(int64) error { return nil })
+				verifyErr := e.Verify(nil, func(int64) error { return nil })
 				record, getErr := e.Get([]byte("new"), aboveWatermark)
 				if putErr != nil || verifyErr != nil || !bytes.Equal(record, recordAt(aboveWatermark)) {
 					t.Error(putErr, verifyErr, getErr)

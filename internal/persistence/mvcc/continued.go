@@ -12,15 +12,14 @@ import (
 	"github.com/neogan74/konsul/internal/snapshot"
 )
 
-// WriteContinued copies a complete state to w as a snapshot at a later index, which the
-// state records as its last reset. The history of an engine that loads it begins at that index.
-// It returns the footer that it has written.
-func WriteContinued(w io.Writer, from snapshot.Source, index uint64) (snapshot.Footer, error) {
+// Continued returns a complete state at a later index, which the state records as its last reset.
+// The history of an engine that loads it begins at that index.
+func Continued(from snapshot.Source, index uint64) snapshot.Source {
 	reset := new(record.Reset)
 	edit := func() {
 		*reset = record.Reset{Index: index, Entry: index, LocksDelayedUntil: reset.LocksDelayedUntil}
 	}
-	return snapshot.Copy(w, &edited{from: from, index: index, key: keys.ResetKey(), record: reset, edit: edit})
+	return &edited{from: from, index: index, key: keys.ResetKey(), record: reset, edit: edit}
 }
 
 // edited is a complete state at another index, at which one record is changed or added.

@@ -9,38 +9,39 @@ import (
 	"github.com/neogan74/konsul/internal/snapshot"
 )
 
-// Replace replaces the engine's state with that in snapshot r, as [store.Store.Replace] describes.
-// Open views continue to read the old state. The history stays, with a gap before the snapshot's
-// index, unless the snapshot follows a restore.
-//
-// After an error the old engine stays live. No Update may be open.
+// Replace is SwitchTo for a draft with the state in snapshot r.
 func (db *DB) Replace(ctx context.Context, r io.Reader) (h snapshot.Header, err error) {
 	defer db.metrics.time(opReplace)(&err)
-	sr, err := snapshot.NewReader(r)
+	src, err := snapshot.NewReader(r)
 	if err != nil {
 		return h, fmt.Errorf("replacing engine: %w", err)
 	}
-	return sr.Header(), db.replaceFrom(ctx, sr)
-}
-
-// ReplaceFrom is Replace with records from any source. src must return io.EOF only
-// after it has verified everything that it returned.
-func (db *DB) ReplaceFrom(ctx context.Context, src snapshot.Source) (err error) {
-	defer db.metrics.time(opReplace)(&err)
-	return db.replaceFrom(ctx, src)
-}
-
-func (db *DB) replaceFrom(ctx context.Context, src snapshot.Source) error {
-	h := src.Header()
-	if h.Since != 0 {
-		return fmt.Errorf("replacing engine: the snapshot is an increment since %d", h.Since)
+	h = src.Header()
+	draft, err := db.store.NewDraft(ctx, src)
+	if err != nil {
+		return h, fmt.Errorf("replacing engine: %w", err)
 	}
+	return h, db.switchTo(ctx, draft, h)
+}
+
+// SwitchTo ends a draft that has the state h, and makes it the engine's state, as
+// [store.Store.Replace] describes. Open views continue to read the old state. The history stays,
+// with a gap before the index of h, unless that state follows a restore.
+//
+// After an error the old engine stays live. No Update may be open.
+func (db *DB) SwitchTo(ctx context.Context, draft *store.Draft, h snapshot.Header) (err error) {
+	defer db.metrics.time(opReplace)(&err)
+	return db.switchTo(ctx, draft, h)
+}
+
+func (db *DB) switchTo(ctx context.Context, draft *store.Draft, h snapshot.Header) error {
+	defer draft.Discard()
 	if err := db.history.Sync(ctx, db.Published()); err != nil {
 		return fmt.Errorf("replacing engine: %w", err)
 	}
 	db.watermark.mu.Lock() // the GC watermark does not move meanwhile
 	defer db.watermark.mu.Unlock()
-	if err := db.store.Replace(ctx, src, db.prepareSwitch); err != nil {
+	if err := db.store.Replace(ctx, draft, h, db.prepareSwitch); err != nil {
 		return fmt.Errorf("replacing engine: %w", err)
 	}
 	return nil

@@ -38,7 +38,7 @@ func openWithRecords(t testing.TB, o Options, count int) *Store {
 	s, err := start(o, nil)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, s.Close()) })
-	require.NoError(t, s.Replace(t.Context(), &numberedRecords{count: count, value: randomBytes(1, 1<<10)}, accept))
+	require.NoError(t, replace(t, s, &numberedRecords{count: count, value: randomBytes(1, 1<<10)}, accept))
 	return s
 }
 

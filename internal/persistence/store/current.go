@@ -79,11 +79,8 @@ func currentOrNew(root string) (string, error) {
 
 // freshDir creates the next engine directory, empty, and makes it the live one.
 func freshDir(root string) (string, error) {
-	name, err := nextName(root)
+	name, err := makeNextDir(root)
 	if err != nil {
-		return "", err
-	}
-	if err := os.Mkdir(filepath.Join(root, name), 0o700); err != nil {
 		return "", err
 	}
 	failpoint.Hit("engine.after-mkdir")
@@ -108,8 +105,8 @@ func writeCurrent(root, name string) error {
 	return statefile.Replace(filepath.Join(root, currentFile), []byte(name+"\n"))
 }
 
-// nextName returns one more than the highest number in use.
-func nextName(root string) (string, error) {
+// makeNextDir creates an engine directory, whose name is one more than the highest number in use.
+func makeNextDir(root string) (string, error) {
 	names, err := engineNames(root)
 	if err != nil {
 		return "", err
@@ -119,7 +116,8 @@ func nextName(root string) (string, error) {
 		n, _ := strconv.ParseUint(name, 10, 63)
 		highest = max(highest, n)
 	}
-	return strconv.FormatUint(highest+1, 10), nil
+	name := strconv.FormatUint(highest+1, 10)
+	return name, os.Mkdir(filepath.Join(root, name), 0o700)
 }
 
 func engineNames(root string) ([]string, error) {
@@ -136,8 +134,8 @@ func engineNames(root string) ([]string, error) {
 	return names, nil
 }
 
-// removeUnusedDirs removes every engine directory that is neither live nor held: an interrupted
-// Replace has left it. The caller has the lock, so no other process is creating one.
+// removeUnusedDirs removes every engine directory that is neither live nor held, such as a
+// Draft that a crash has left. The caller has the lock, so no other process is creating one.
 func (s *Store) removeUnusedDirs(live string) error {
 	root := s.root
 	if err := s.unmark(live); err != nil { // the replay of the restore holds it again

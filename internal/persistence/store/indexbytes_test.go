@@ -41,7 +41,7 @@ func TestTheIndexesGrowWithTheLengthOfTheKeys(t *testing.T) {
 			state := &sizedRecords{
 				count: count, padding: bytes.Repeat([]byte("k"), c.key-8), value: randomBytes(1, c.value),
 			}
-			require.NoError(t, s.Replace(t.Context(), state, accept))
+			require.NoError(t, replace(t, s, state, accept))
 			indexes, data := float64(s.IndexBytes()), float64(count*(c.key+c.value))
 			t.Log(100 * indexes / data)
 			require.InEpsilon(t, c.percent, 100*indexes/data, 0.2)

@@ -26,7 +26,7 @@ func TestAFailedLoadLeaksNothing(t *testing.T) {
 	file.Truncate(file.Len() - 1)
 	src, err := snapshot.NewReader(&file)
 	require.NoError(t, err)
-	err = openTest(t, Options{Dir: t.TempDir(), Badger: small}).Replace(t.Context(), src, accept)
+	err = replace(t, openTest(t, Options{Dir: t.TempDir(), Badger: small}), src, accept)
 	require.ErrorIs(t, err, snapshot.ErrCorrupt)
 }
 
@@ -36,7 +36,7 @@ func TestARefusedDirIsRemoved(t *testing.T) {
 	put(t, s, 1, "kv:a", "v")
 	old := s.Live()
 	refused := errors.New("refused")
-	err := s.Replace(t.Context(), snapshotOf(t, s), func(*Dir) (func(), error) { return nil, refused })
+	err := replace(t, s, snapshotOf(t, s), func(*Dir) (func(), error) { return nil, refused })
 	require.ErrorIs(t, err, refused)
 	require.Same(t, old, s.Live())
 	require.NoDirExists(t, filepath.Join(s.Root(), "2"))

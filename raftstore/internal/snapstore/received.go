@@ -11,10 +11,15 @@ import (
 
 // CheckReceived reads a snapshot from a leader and checks its records. index is the last entry that
 // the leader says it covers. clusterID is this node's cluster, "" if it has none. warn receives
-// inconsistencies of records that every member has.
-func CheckReceived(r io.Reader, index uint64, clusterID string, warn func(error)) (snapshot.Footer, error) {
+// inconsistencies of records that every member has. use may read any number of the records. It need
+// not report their errors, because the checker returns an error again at each later call.
+func CheckReceived(
+	r io.Reader, index uint64, clusterID string, warn func(error), use func(snapshot.Source),
+) (snapshot.Footer, error) {
 	h, footer, err := snapshot.VerifyWith(r, func(src snapshot.Source) snapshot.Source {
-		return statecheck.Replicated(src, warn)
+		checked := statecheck.Replicated(src, warn)
+		use(checked)
+		return checked
 	})
 	switch {
 	case err != nil:

@@ -12,7 +12,7 @@ import (
 )
 
 // Create writes an empty log, a term and a snapshot to a locked data directory. write writes the
-// snapshot's data, from which a start builds the engine.
+// snapshot's data. A start builds the engine from it, unless the engine has that state.
 func Create(o Options, keys *encryption.Directory, meta *raft.SnapshotMeta, write func(io.Writer) error) error {
 	logs, err := OpenLog(o, keys)
 	if err != nil {

@@ -270,6 +270,22 @@ func (o Options) segmentSize() int {
 	return max(size, 4*MinSegmentSize)
 }
 
+// OpenEngine opens the engine alone. The data directory must be locked.
+func OpenEngine(o Options, keys *encryption.Directory) (*mvcc.DB, error) {
+	return mvcc.Open(mvcc.Options{
+		Dir:                 o.DataDir,
+		InMemory:            o.DataDir == "",
+		EncryptionKey:       keys.EngineKey(),
+		Badger:              o.Badger,
+		History:             o.History,
+		MaintenanceInterval: o.MaintenanceInterval,
+		Registerer:          o.Registerer,
+		VerifyInBackground:  true,
+		// The node must stop, because data may be missing. The engine is marked corrupt already.
+		Damaged: func(err error) { o.Fatal(ExplainDamage(err)) },
+	}, o.Logger.Named("engine"))
+}
+
 func openSnapshots(o Options, keys *encryption.Directory) (*snapstore.Store, error) {
 	return snapstore.Open(snapstore.Options{
 		DataDir:  o.DataDir,

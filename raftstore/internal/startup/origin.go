@@ -243,7 +243,7 @@ func (d *decision) engine(snapIndex uint64) (db *mvcc.DB, fresh bool, err error)
 		return nil, false, err
 	}
 	var why string
-	db, err = d.open()
+	db, err = OpenEngine(d.Options, d.keys)
 	switch {
 	case errors.Is(err, mvcc.ErrCorrupt):
 		if err := d.noteLostEngine(); err != nil {
@@ -316,26 +316,8 @@ func (d *decision) reset(db *mvcc.DB, why string, snapIndex uint64) (*mvcc.DB, e
 		return nil, fmt.Errorf("making a new engine: %w", err)
 	}
 	failpoint.Hit("engine.after-reset")
-	return d.open()
+	return OpenEngine(d.Options, d.keys)
 }
-
-func (d *decision) open() (*mvcc.DB, error) {
-	return mvcc.Open(mvcc.Options{
-		Dir:                 d.DataDir,
-		InMemory:            d.DataDir == "",
-		EncryptionKey:       d.keys.EngineKey(),
-		Badger:              d.Badger,
-		History:             d.History,
-		MaintenanceInterval: d.MaintenanceInterval,
-		Registerer:          d.Registerer,
-		VerifyInBackground:  true,
-		Damaged:             d.engineDamaged,
-	}, d.Logger.Named("engine"))
-}
-
-// engineDamaged is called when damage is found in a running node's engine. The node must stop,
-// because data may be missing. The engine is marked corrupt already.
-func (d *decision) engineDamaged(err error) { d.Fatal(ExplainDamage(err)) }
 
 // ExplainDamage adds the operator's remedy for a damaged engine.
 func ExplainDamage(err error) error {

@@ -19,7 +19,26 @@ func (t *Transport) take(from raft.ServerID, rpc raft.RPC) {
 		rpc.Respond(nil, err)
 		return
 	}
+	if _, ok := rpc.Command.(*raft.InstallSnapshotRequest); !ok {
+		t.pass(rpc)
+		return
+	}
+	resp := t.await(rpc)
+	t.SnapshotEnded()
+	rpc.Respond(resp.Response, resp.Error)
+}
+
+// await passes a message on, and returns raft's response instead of sending it.
+func (t *Transport) await(rpc raft.RPC) raft.RPCResponse {
+	back := make(chan raft.RPCResponse, 1)
+	rpc.RespChan = back
 	t.pass(rpc)
+	select {
+	case resp := <-back:
+		return resp
+	case <-t.stop:
+		return raft.RPCResponse{Error: raft.ErrTransportShutdown}
+	}
 }
 
 // prepare refuses a message that raft must not see, and corrects the other messages.
@@ -115,15 +134,9 @@ func (t *Transport) Announce(m *raft.AppendEntriesRequest) bool {
 	if t.Log.Flush.All() != nil { // like prepare
 		return false
 	}
-	back := make(chan raft.RPCResponse, 1)
-	t.pass(raft.RPC{Command: m, RespChan: back})
-	select {
-	case resp := <-back:
-		r, ok := resp.Response.(*raft.AppendEntriesResponse)
-		return ok && resp.Error == nil && r.Success
-	case <-t.stop:
-		return false
-	}
+	resp := t.await(raft.RPC{Command: m})
+	r, ok := resp.Response.(*raft.AppendEntriesResponse)
+	return ok && resp.Error == nil && r.Success
 }
 
 // noteCommit reports the commit index of the leader of this node's term. It is valid even if raft

@@ -48,6 +48,8 @@ type Options struct {
 	Admit func(from raft.ServerID, cmd any) error
 	// CheckSnapshot reads a snapshot that arrives, and returns an error to refuse it.
 	CheckSnapshot func(*raft.InstallSnapshotRequest, io.Reader) error
+	// SnapshotEnded is called when raft has installed or dropped a snapshot that has arrived.
+	SnapshotEnded func()
 	// AskReceiver, if not nil, asks a follower whether it could now take the snapshot at an index,
 	// which has failed.
 	AskReceiver func(follower raft.Server, snapshotIndex uint64) Readiness

@@ -72,6 +72,7 @@ func pair(t *testing.T, respond func(raft.RPC)) (*Transport, *fakeRaft, *Transpo
 			Acks:             NewAcks(),
 			MayCampaign:      func(bool) bool { return true },
 			CheckSnapshot:    func(*raft.InstallSnapshotRequest, io.Reader) error { return nil },
+			SnapshotEnded:    func() {},
 			Refused:          func(string) {},
 			Logger:           hclog.NewNullLogger(),
 		})

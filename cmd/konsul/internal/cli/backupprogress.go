@@ -73,7 +73,8 @@ func (r *restorePoller) poll(ctx context.Context) {
 // phaseOrder returns the position of a phase in a restore; -1 if it is unknown.
 func phaseOrder(phase string) int {
 	phases := []string{
-		wire.RestoreNone, wire.RestoreReplicating, wire.RestoreVerifying, wire.RestoreBuilding, wire.RestoreFinishing,
+		wire.RestoreNone, wire.RestoreReplicating, wire.RestorePreparing,
+		wire.RestoreVerifying, wire.RestoreBuilding, wire.RestoreFinishing,
 	}
 	return slices.Index(phases, phase)
 }
