@@ -91,7 +91,7 @@ func (p *pipeline) send(m *raft.AppendEntriesRequest) error {
 	if err := p.t.awaitCommit(p.id, m); err != nil {
 		return err
 	}
-	for part, err := range split(m, p.t.Log) {
+	for part, err := range split(m, p.t.Log, maxMessage) {
 		if err != nil {
 			return err
 		}

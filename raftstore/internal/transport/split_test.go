@@ -3,6 +3,7 @@ package transport
 import (
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -25,7 +26,7 @@ func TestMessagesAreBoundedInBytes(t *testing.T) {
 			}
 			var all []*raft.Log
 			i := -1
-			for part, err := range split(m, new(raftlog.Log)) {
+			for part, err := range split(m, new(raftlog.Log), maxMessage) {
 				i++
 				if err != nil {
 					t.Fatal(err)
@@ -61,4 +62,24 @@ func logs(from, to uint64, size int) []*raft.Log {
 		out = append(out, &raft.Log{Index: i, Term: i, Data: make([]byte, size)})
 	}
 	return out
+}
+
+func TestPartsGrowOnlyWhileTheyWaitForTheNetwork(t *testing.T) {
+	const ms, mib = time.Millisecond, 1 << 20
+	for name, tc := range map[string]struct {
+		limit           int
+		took, roundTrip time.Duration
+		want            int
+	}{
+		"distant":            {mib, 50 * ms, 40 * ms, 2 * mib},
+		"at the bound":       {8 * mib, 50 * ms, 40 * ms, 8 * mib},
+		"the link is busy":   {4 * mib, 100 * ms, 40 * ms, 4 * mib},
+		"the link is slow":   {8 * mib, 200 * ms, 40 * ms, mib},
+		"near":               {mib, 5 * ms, ms, mib},
+		"no measurement yet": {mib, 0, 0, mib},
+	} {
+		if got := nextPartBytes(tc.limit, tc.took, tc.roundTrip); got != tc.want {
+			t.Errorf("%s: %d bytes, want %d", name, got, tc.want)
+		}
+	}
 }

@@ -95,6 +95,8 @@ type Transport struct {
 	connected sync.Map
 	// failedSnapshots has the failures of each follower whose last snapshot has failed.
 	failedSnapshots sync.Map
+	// partLimits has the result of nextPartBytes for each follower.
+	partLimits sync.Map
 
 	// node is nil until Start, which closes started.
 	node    atomic.Pointer[node]
