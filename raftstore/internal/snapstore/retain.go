@@ -26,6 +26,11 @@ func (s *Schedule) Keep(first, wanted uint64) uint64 {
 		return wanted
 	}
 	size := filesys.Usage(s.Log.Dir)
+	if keep > first {
+		// The entries before keep go in any case. They may be most of the log of a new leader. The
+		// next call corrects this estimate.
+		size -= int64(float64(size) * float64(keep-first) / float64(wanted-first))
+	}
 	limit := s.retainedLimit()
 	if size <= limit {
 		return keep

@@ -20,11 +20,12 @@ func TestTheRetainedLogIsBoundedInBytes(t *testing.T) {
 		state, spare int64
 		first, want  uint64
 	}{
-		"within the limits":          {logBytes, plenty, 1, 20},
-		"larger than the state":      {logBytes / 4, plenty, 1, 30},
-		"larger than the free space": {logBytes, logBytes / 2, 1, 30},
-		"n2 needs a snapshot":        {logBytes, plenty, 22, 30},
-		"both need a snapshot":       {logBytes, plenty, 32, 100},
+		"within the limits":               {logBytes, plenty, 1, 20},
+		"larger than the state":           {logBytes / 4, plenty, 1, 30},
+		"larger than the free space":      {logBytes, logBytes / 2, 1, 30},
+		"only its first part is too much": {logBytes * 3 / 10, plenty, 1, 20},
+		"n2 needs a snapshot":             {logBytes, plenty, 22, 30},
+		"both need a snapshot":            {logBytes, plenty, 32, 100},
 	} {
 		s := NewSchedule(ScheduleOptions{
 			Log: log, Logger: hclog.NewNullLogger(),
