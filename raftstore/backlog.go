@@ -7,12 +7,15 @@ import (
 	"github.com/neogan74/konsul/internal/fair"
 )
 
-// Every write and every tick waits for the batches in flight, so they must be short. The limits
-// apply to all of them together.
+// Every write and every tick waits for the batches in flight, so they must be short. The limits of
+// entries and of time apply to all of them together.
 const (
 	// maxBatchBytes ends a batch. Its last proposal may exceed the bound. A small write waits for
 	// two batches of a neighbour's large values, so 0.2 s if the node stores 10 MiB a second.
 	maxBatchBytes = 1 << 20
+	// maxFlightBytes in flight let no further batch follow. Only a distant leader gets there, and
+	// only while its batches wait for the network: the window closes when they wait for each other.
+	maxFlightBytes = 4 << 20
 	// batchApplyTime is how long applying a batch should take at most.
 	batchApplyTime = 100 * time.Millisecond
 	// minBatch is the lowest limit of a batch, so that proposals share a sync of the log even if
@@ -41,7 +44,7 @@ func (l *load) remove(proposals []*proposal) {
 // their order of arrival. Otherwise their tenants share each batch equally, and only the proposals
 // of one tenant keep their order. It is not safe for concurrent use.
 type backlog struct {
-	// limit bounds the proposals of the next batch. It is at most maxLimit.
+	// limit bounds the proposals in flight. It is at most maxLimit.
 	limit, maxLimit int
 
 	// arrived has the newest proposals, and arrivedBytes their size. They move to byTenant only if
@@ -58,15 +61,17 @@ func (b *backlog) add(p *proposal) {
 	b.arrivedBytes += len(p.data)
 }
 
-// fitsBeside reports whether all proposals would fit into one batch together with others.
-func (b *backlog) fitsBeside(others load) bool {
-	return b.byTenant.Len() == 0 &&
-		others.proposals+len(b.arrived) <= b.limit && others.bytes+b.arrivedBytes <= maxBatchBytes
+// mayFollow reports whether a batch may follow those in flight. It must be able to take all
+// proposals or half of the limit, so that an overload does not lead to small batches.
+func (b *backlog) mayFollow(inFlight load) bool {
+	return b.limit-inFlight.proposals >= min(b.len(), (b.limit+1)/2) && inFlight.bytes < maxFlightBytes
 }
 
-// takeBatch removes and returns the proposals of the next batch.
-func (b *backlog) takeBatch() []*proposal {
-	if b.fitsBeside(load{}) {
+// takeBatch removes and returns the proposals of the next batch. If any are in flight, mayFollow
+// must have allowed it.
+func (b *backlog) takeBatch(inFlight load) []*proposal {
+	limit := b.limit - inFlight.proposals
+	if b.byTenant.Len() == 0 && len(b.arrived) <= limit && b.arrivedBytes <= maxBatchBytes {
 		batch := slices.Clone(b.arrived)
 		b.clearArrived()
 		return batch
@@ -75,7 +80,7 @@ func (b *backlog) takeBatch() []*proposal {
 	var batch []*proposal
 	var shares fair.Set[*proposal]
 	bytes := 0
-	for b.byTenant.Len() > 0 && len(batch) < b.limit && bytes < maxBatchBytes {
+	for b.byTenant.Len() > 0 && len(batch) < limit && bytes < maxBatchBytes {
 		p := b.byTenant.Next(&shares)
 		b.byTenant.Served(p)
 		shares.Add(p, p.tenant, p.weight())

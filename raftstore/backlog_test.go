@@ -18,8 +18,34 @@ func TestTenantsShareTheBytesOfABatch(t *testing.T) {
 	for range 100 {
 		b.add(&proposal{data: large[:50], tenant: fair.Tenant{Group: "fleet"}})
 	}
-	require.Len(t, b.takeBatch(), 100+2)
-	require.Len(t, b.takeBatch(), 2)
+	require.Len(t, b.takeBatch(load{}), 100+2)
+	require.Len(t, b.takeBatch(load{}), 2)
+}
+
+func TestWhenABatchFollowsOthers(t *testing.T) {
+	for name, tc := range map[string]struct {
+		limit, waiting int
+		inFlight       load
+		want           int // 0 = it waits
+	}{
+		"all fit":                  {100, 10, load{proposals: 90}, 10},
+		"one too many":             {100, 11, load{proposals: 90}, 0},
+		"half of the limit":        {100, 200, load{proposals: 50}, 50},
+		"less than half":           {100, 200, load{proposals: 51}, 0},
+		"a limit of one":           {1, 1, load{proposals: 1}, 0},
+		"the limit has fallen":     {16, 1, load{proposals: 90}, 0},
+		"below the bound of bytes": {100, 10, load{proposals: 1, bytes: 4<<20 - 1}, 10},
+		"at the bound of bytes":    {100, 10, load{proposals: 1, bytes: 4 << 20}, 0},
+	} {
+		b := backlog{limit: tc.limit}
+		for range tc.waiting {
+			b.add(new(proposal))
+		}
+		require.Equal(t, tc.want > 0, b.mayFollow(tc.inFlight), name)
+		if tc.want > 0 {
+			require.Len(t, b.takeBatch(tc.inFlight), tc.want, name)
+		}
+	}
 }
 
 func TestSlowBatchesShrink(t *testing.T) {

@@ -245,11 +245,11 @@ func TestADistantLeaderWhoseEntriesAreLostStepsDown(t *testing.T) {
 	})
 }
 
-// A flood keeps no more in flight than one batch, so another tenant waits for two batches at most.
-func TestBatchesInFlightKeepTheLimitsOfOne(t *testing.T) {
-	for name, tc := range map[string]struct{ maxEntries, valueSize, batch int }{
-		"entries": {maxEntries: 10, valueSize: 1, batch: 6},
-		"bytes":   {valueSize: 200 << 10, batch: 6},
+// Another tenant waits for what a flood has in flight, and is in the next batch.
+func TestBatchesInFlightAreBounded(t *testing.T) {
+	for name, tc := range map[string]struct{ maxEntries, valueSize, inFlight, batch int }{
+		"entries": {maxEntries: 10, valueSize: 1, inFlight: 6, batch: 6},
+		"bytes":   {valueSize: 400 << 10, inFlight: 10 + 3, batch: 3}, // a batch follows just under 4 MiB
 	} {
 		bubble.Run(t, name, func(t *testing.T) {
 			c := inRegions(t, 2, func(_ int, cfg *raftstore.Config) { cfg.MaxAppendEntries = tc.maxEntries })
@@ -257,22 +257,53 @@ func TestBatchesInFlightKeepTheLimitsOfOne(t *testing.T) {
 			value := strings.Repeat("v", tc.valueSize)
 			var flood []<-chan proposed
 			var most uint64
-			for i := range 20 {
+			for i := range 40 {
 				flood = append(flood, beginPut(testkit.Context(t), flooder, leader, fmt.Sprint(i), value))
 				time.Sleep(2 * time.Millisecond)
 				most = max(most, leader.Store.Raft().LastIndex()-leader.Store.CommitIndex())
 			}
 			require.Greater(t, most, uint64(1), "no batches have overlapped")
-			require.LessOrEqual(t, most, uint64(tc.batch), "more than a batch is in flight")
+			require.LessOrEqual(t, most, uint64(tc.inFlight), "too much is in flight")
 			commit := leader.Store.CommitIndex()
 			other := <-beginPut(testkit.Context(t), app, leader, "other", "v")
 			require.NoError(t, other.err)
-			require.LessOrEqual(t, other.index, commit+2*uint64(tc.batch))
+			require.LessOrEqual(t, other.index, commit+uint64(tc.inFlight+tc.batch))
 			for _, done := range flood {
 				require.NoError(t, (<-done).err)
 			}
 		})
 	}
+}
+
+func TestLargeValuesBetweenRegionsWaitForOneRoundTrip(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		leader := inRegions(t, 3).Leader()
+		value := strings.Repeat("v", 160<<10) // 2.2 MB in a round trip
+		took := slowest(t, func() error {
+			_, err := leader.Put("k", value)
+			return err
+		})
+		require.LessOrEqual(t, took, roundTrip+syncTime+2*soon)
+	})
+}
+
+// With one MiB for each round trip, it would never catch up with a leader that commits four.
+func TestADistantFollowerCatchesUpInGrowingParts(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := inRegions(t, 3, func(_ int, cfg *raftstore.Config) { cfg.MaxAppendEntries = 20 })
+		leader, slow := c.Leader(), c.Followers()[0]
+		resume := hangDisk(t, slow)
+		value := strings.Repeat("v", 200<<10)
+		slowest(t, func() error {
+			_, err := leader.Put("k", value)
+			return err
+		})
+		last := leader.Store.AppliedIndex()
+		resume()
+		begin := time.Now()
+		require.NoError(t, slow.Store.DB().WaitPublished(testkit.Context(t), last))
+		require.Less(t, time.Since(begin), 20*roundTrip, "31 MiB are missing")
+	})
 }
 
 // The second write is in flight when the first is committed, so its message does not say so.

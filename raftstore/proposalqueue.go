@@ -200,7 +200,7 @@ func (q *proposalQueue) sendLocked(inTime bool) {
 	q.coalescer.sent(inTime)
 	q.late.Stop()
 	for q.waiting.len() > 0 {
-		taken := q.waiting.takeBatch()
+		taken := q.waiting.takeBatch(q.inFlight)
 		batch := taken[:0]
 		last := q.raft.LastIndex()
 		if q.window.InFlight() > 0 {
@@ -225,11 +225,11 @@ func (q *proposalQueue) sendLocked(inTime bool) {
 	}
 }
 
-// mayFollowLocked reports whether the waiting proposals may follow the batches in flight now. If
-// they may not, sendLocked is called again when that can have changed: by next, by synced or by
+// mayFollowLocked reports whether the next batch may follow the batches in flight now. If
+// it may not, sendLocked is called again when that can have changed: by next, by synced or by
 // the timer.
 func (q *proposalQueue) mayFollowLocked() bool {
-	if q.window.Full() || q.waiting.len() == 0 || !q.waiting.fitsBeside(q.inFlight) {
+	if q.window.Full() || q.waiting.len() == 0 || !q.waiting.mayFollow(q.inFlight) {
 		return false
 	}
 	// Raft would wait for the sync, and commit nothing meanwhile. And if the disk hangs, proposals

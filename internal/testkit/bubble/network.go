@@ -122,8 +122,8 @@ func (l *listener) Close() error {
 	return nil
 }
 
-// window is the number of unread bytes from which a write blocks. net.Pipe has no buffer: two ends
-// that write at the same time would block each other.
+// window is the number of bytes that have arrived unread from which a write blocks. net.Pipe has no
+// buffer: two ends that write at the same time would block each other.
 const window = 256 << 10
 
 // stream is one direction of a connection.
@@ -236,7 +236,7 @@ func (c *conn) Read(b []byte) (n int, err error) {
 func (c *conn) Write(b []byte) (n int, err error) {
 	s := c.out
 	s.update(func() {
-		err = s.await(&s.writer, func() bool { return s.unread.Len() < window || s.reader.closed })
+		err = s.await(&s.writer, func() bool { return s.arrived() < window || s.reader.closed })
 		switch {
 		case err != nil:
 			err = opError("write", c.remote, err)
