@@ -208,7 +208,8 @@ func (p *preparation) rest(view *mvcc.View) (snapshot.Source, error) {
 	}
 	backup, err := snapshot.NewReader(&pieces{ctx: context.Background(), view: view, of: p})
 	var scratch record.KV
-	return snapshot.Filter(backup, func(r snapshot.Record) (bool, error) { return dependsOnCommit(r, &scratch), nil }), err
+	depends := func(r snapshot.Record) (bool, error) { return dependsOnCommit(r, &scratch), nil }
+	return snapshot.Filter(backup, depends), err
 }
 
 // pieces reads the pieces of a restore as one file, until ctx ends.
