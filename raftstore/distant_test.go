@@ -249,7 +249,7 @@ func TestADistantLeaderWhoseEntriesAreLostStepsDown(t *testing.T) {
 func TestBatchesInFlightAreBounded(t *testing.T) {
 	for name, tc := range map[string]struct{ maxEntries, valueSize, inFlight, batch int }{
 		"entries": {maxEntries: 10, valueSize: 1, inFlight: 6, batch: 6},
-		"bytes":   {valueSize: 400 << 10, inFlight: 10 + 3, batch: 3}, // a batch follows just under 4 MiB
+		"bytes":   {valueSize: 500 << 10, inFlight: 8 + 3, batch: 3}, // a batch follows just under 4 MiB
 	} {
 		bubble.Run(t, name, func(t *testing.T) {
 			c := inRegions(t, 2, func(_ int, cfg *raftstore.Config) { cfg.MaxAppendEntries = tc.maxEntries })
@@ -257,7 +257,7 @@ func TestBatchesInFlightAreBounded(t *testing.T) {
 			value := strings.Repeat("v", tc.valueSize)
 			var flood []<-chan proposed
 			var most uint64
-			for i := range 40 {
+			for i := range 30 {
 				flood = append(flood, beginPut(testkit.Context(t), flooder, leader, fmt.Sprint(i), value))
 				time.Sleep(2 * time.Millisecond)
 				most = max(most, leader.Store.Raft().LastIndex()-leader.Store.CommitIndex())
