@@ -23,6 +23,9 @@ import (
 const (
 	blockHeader = 9
 	blockFormat = 3
+	// omittingBlockFormat marks a block that has a change with Change.Omitted, and no other block.
+	// A version that reads only blockFormat would take the head for the record, so it must refuse.
+	omittingBlockFormat = 4
 	// earlyBlockFormat was never released.
 	earlyBlockFormat = 2
 	// maxBlock bounds the memory that a damaged length can allocate, in bytes.
@@ -58,12 +61,21 @@ func encodeBlock(buf, plain, place []byte, sealer *encryption.Sealer) []byte {
 	return block
 }
 
+// encodeChanges is encodeBlock for a block with changes. omits says that one has Change.Omitted.
+func encodeChanges(buf, plain, place []byte, sealer *encryption.Sealer, omits bool) []byte {
+	block := encodeBlock(buf, plain, place, sealer)
+	if omits {
+		block[8] = omittingBlockFormat
+	}
+	return block
+}
+
 // decodeBlock is the inverse of encodeBlock. All errors are errDamaged.
 func decodeBlock(block, place []byte, sealer *encryption.Sealer) (plain []byte, err error) {
 	if len(block) >= blockHeader && block[8] == earlyBlockFormat {
 		return nil, errEarlyBlock
 	}
-	if len(block) < blockHeader || block[8] != blockFormat {
+	if len(block) < blockHeader || (block[8] != blockFormat && block[8] != omittingBlockFormat) {
 		return nil, fmt.Errorf("%w: a block has an unknown format", errDamaged)
 	}
 	body := block[blockHeader:]

@@ -37,6 +37,8 @@ type builder struct {
 	// blocks are the change blocks. Unless pending is empty, it has the changes of the last one.
 	blocks  []changeBlock
 	pending []byte
+	// omits is set if a change of the last block has Change.Omitted.
+	omits bool
 	// keys numbers the keys, and newest has for each number the place in uses of its newest use.
 	keys   btree.Map[string, int32]
 	newest []int32
@@ -152,7 +154,8 @@ func (s *segment) count(c *Change) {
 	}
 	size := c.size()
 	groups := len(b.usage)
-	b.usage[g] += int64(size)
+	b.usage[g] += int64(size + c.Omitted)
+	s.omitted += int64(c.Omitted)
 	b.load += size / bytesPerLoad
 	if len(b.usage) > groups {
 		b.load += len(g.path) + keyBytes
@@ -167,7 +170,9 @@ func (b *builder) index(c *Change, offset int64) {
 	if len(b.blocks) == 0 || b.blocks[len(b.blocks)-1].offset != offset {
 		b.blocks = append(b.blocks, changeBlock{first: c.Position, offset: offset, noise: true})
 		b.load += itemBytes
+		b.omits = false
 	}
+	b.omits = b.omits || c.Omitted > 0
 	last := len(b.blocks) - 1
 	b.blocks[last].noise = b.blocks[last].noise && !c.Kind.IsQuiet()
 
@@ -244,7 +249,7 @@ func (s *segment) flush() error {
 	if len(b.pending) == 0 {
 		return nil
 	}
-	b.buf = encodeBlock(b.buf, b.pending, s.place(s.size), s.log.opts.Sealer)
+	b.buf = encodeChanges(b.buf, b.pending, s.place(s.size), s.log.opts.Sealer, b.omits)
 	return s.write(b.buf, func() { b.pending = b.pending[:0] })
 }
 

@@ -47,6 +47,9 @@ type Change struct {
 	Key []byte
 	// Before and After are the key's records. They are empty if the key is absent.
 	Before, After []byte
+	// Omitted is the number of bytes that After lacks. Unless it is 0, After is only the record's
+	// head (keys.CutValue), and the key's next change has the whole record as its Before.
+	Omitted int
 	// Since is the index that wrote Before; 0 = unknown.
 	Since uint64
 	// Number counts the changes that an undo of the index needs, from 1, and Last marks the last of
@@ -56,6 +59,7 @@ type Change struct {
 	Class
 }
 
+// size returns the bytes that the change stores.
 func (c *Change) size() int { return len(c.Key) + len(c.Before) + len(c.After) }
 
 // All blocks consist of unsigned varints, and of byte strings that begin with their length.
@@ -82,7 +86,11 @@ func appendChange(b []byte, c *Change) []byte {
 	b = appendBytes(b, c.After)
 	b = binary.AppendUvarint(b, c.Since)
 	b = binary.AppendUvarint(b, c.Number)
-	b = appendBool(b, c.Last)
+	omittedAndLast := uint64(c.Omitted) << 1 // a bool in a block of blockFormat
+	if c.Last {
+		omittedAndLast |= 1
+	}
+	b = binary.AppendUvarint(b, omittedAndLast)
 	b = append(b, byte(c.Kind))
 	b = appendBytes(b, c.Evidence)
 	b = appendBytes(b, []byte(c.Author))
@@ -134,27 +142,24 @@ func (d *decoder) bool() bool { return d.number() != 0 }
 func (d *decoder) position() Position { return Position{d.number(), d.number()} }
 
 func (d *decoder) change() Change {
-	return Change{
+	c := Change{
 		Position: d.position(),
 		Key:      d.bytes(),
 		Before:   d.bytes(),
 		After:    d.bytes(),
 		Since:    d.number(),
 		Number:   d.number(),
-		Last:     d.bool(),
-		Class: Class{
-			Kind:     Kind(d.number()),
-			Evidence: d.bytes(),
-			Author:   string(d.bytes()),
-			Folder:   int(d.number()),
-		},
 	}
+	omittedAndLast := d.number()
+	c.Omitted, c.Last = int(omittedAndLast>>1), omittedAndLast&1 != 0
+	c.Class = Class{Kind: Kind(d.number()), Evidence: d.bytes(), Author: string(d.bytes()), Folder: int(d.number())}
+	return c
 }
 
 // skipAfterKey skips the fields of a change that follow its key.
 func (d *decoder) skipAfterKey() {
 	_, _ = d.bytes(), d.bytes()
-	_, _, _ = d.number(), d.number(), d.bool()
+	_, _, _ = d.number(), d.number(), d.number()
 	_, _, _, _ = d.number(), d.bytes(), d.bytes(), d.number()
 }
 

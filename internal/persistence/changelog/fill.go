@@ -192,7 +192,7 @@ func (l *Log) Serve(ctx context.Context, request []byte, upTo uint64) ([]byte, e
 	last := parts[len(parts)-1]
 	dropped := l.droppedSince(last.from)
 	var changes []byte
-	hidden := false
+	hidden, omits := false, false
 	_, err := last.walk(ctx, Filter{uncached: true}, false, func(c *Change) bool {
 		switch {
 		case len(changes) >= pageBytes:
@@ -203,6 +203,7 @@ func (l *Log) Serve(ctx context.Context, request []byte, upTo uint64) ([]byte, e
 		default:
 			l.reclassify(c) // the other node does not know which keys were busy
 			changes = appendChange(changes, c)
+			omits = omits || c.Omitted > 0
 		}
 		return true
 	})
@@ -225,5 +226,5 @@ func (l *Log) Serve(ctx context.Context, request []byte, upTo uint64) ([]byte, e
 	block := appendPosition(appendPosition(nil, last.from), to)
 	block = binary.AppendUvarint(block, uint64(age/time.Second))
 	block = appendLosses(block, losses)
-	return encodeBlock(nil, append(block, changes...), request, nil), nil
+	return encodeChanges(nil, append(block, changes...), request, nil, omits), nil
 }

@@ -36,6 +36,9 @@ type Options struct {
 	// HasBecomeNoise reports whether a change that was recorded as quiet has turned out to be
 	// noise. Any goroutine may call it. If it is nil, the log is not thinned.
 	HasBecomeNoise func(*Change) bool
+	// WholeAfter returns After with its omitted value; nil if that is lost. Thinning calls it. It
+	// may read the log, but must not wait for its writers.
+	WholeAfter func(*Change) []byte
 	// ShortLived has prefixes of users' keys whose changes stay only while Limits.Keep protects
 	// them, and for up to twice shortLivedEvery longer.
 	ShortLived []string

@@ -31,6 +31,8 @@ type Net struct {
 	// Before is that of the first change, and After that of the last. Both are nil if the key has
 	// come and gone, or has changed only just outside the range.
 	Before, After []byte
+	// Omitted is that of the last change.
+	Omitted int
 	// Index is that of the last change. It may be 0 if both records are nil.
 	Index uint64
 	// first is the index of the first change.
@@ -255,7 +257,7 @@ func (n *netReader) apply(net *Net, c *Change) {
 		net.first, net.Before = c.Index, bytes.Clone(c.Before)
 	}
 	if c.Index > net.Index {
-		net.Index, net.After = c.Index, bytes.Clone(c.After)
+		net.Index, net.After, net.Omitted = c.Index, bytes.Clone(c.After), c.Omitted
 	}
 	n.Bytes += net.size()
 }

@@ -49,10 +49,11 @@ const (
 // maxUnchecked is how many bytes Append adds before it reads the limits again.
 const maxUnchecked = 1 << 20
 
-// isFull reports whether an open segment should get no more changes.
+// isFull reports whether an open segment should get no more changes. Omitted values count toward
+// maxSegmentBytes, because thinning may restore them.
 func (l *Log) isFull(s *segment) bool {
 	size := s.size + int64(len(s.open.pending))
-	return size > l.limits.segmentSize() || s.open.load > maxLoad
+	return size > l.limits.segmentSize() || size+s.omitted > maxSegmentBytes || s.open.load > maxLoad
 }
 
 // isOld reports whether an open segment must be sealed for its first change to expire in time.
@@ -74,7 +75,9 @@ const (
 )
 
 // work estimates the work of rewriting a segment.
-func (s *segment) work() int64 { return max(s.size, int64(s.load)*(maxSegmentBytes/maxLoad), minWork) }
+func (s *segment) work() int64 {
+	return max(s.size+s.omitted, int64(s.load)*(maxSegmentBytes/maxLoad), minWork)
+}
 
 // Trim applies the limits, and removes damaged files and dropped changes. Call it about once a
 // second: if there is much to rewrite, it does only a part.

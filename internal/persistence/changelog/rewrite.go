@@ -19,7 +19,13 @@ const (
 
 // rewrite replaces sealed, adjacent segments by one without the dropped changes. Unless sh is nil,
 // it also omits the changes that exceed their shares. The caller holds mu.
-func (l *Log) rewrite(sh *shares, old ...*segment) error {
+func (l *Log) rewrite(sh *shares, old ...*segment) error { return l.replace(old, sh, sh != nil) }
+
+// restoreValues is rewrite for a segment that keeps its changes, and gets their omitted values.
+func (l *Log) restoreValues(s *segment) error { return l.replace([]*segment{s}, nil, true) }
+
+// replace is rewrite. With restore, the remaining changes get their omitted values.
+func (l *Log) replace(old []*segment, sh *shares, restore bool) error {
 	rewrites := 0
 	for _, s := range old {
 		rewrites = max(rewrites, s.rewrites+1)
@@ -28,6 +34,7 @@ func (l *Log) rewrite(sh *shares, old ...*segment) error {
 	if err != nil {
 		return err
 	}
+	w.out.restored = restore
 	if sh != nil {
 		w.shares = sh
 		w.out.losses.limit = l.limits.Size()
@@ -148,6 +155,11 @@ func (w *rewriter) add(c *Change) error {
 		w.lastKept = c.Index
 	}
 	w.needsAnnotation = c.Index == w.lastKept
+	if c.Omitted > 0 && w.out.restored { // the key's next change may be thinned after this
+		if whole := w.out.log.opts.WholeAfter(c); whole != nil {
+			c.After, c.Omitted = whole, 0
+		}
+	}
 	return w.out.add(c)
 }
 

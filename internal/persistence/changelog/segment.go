@@ -32,6 +32,8 @@ type segment struct {
 	summary
 	// checked says which drops the file is free of. Log.mu guards it.
 	checked dropCheck
+	// restored is set if a rewrite restores the omitted values. Those that then remain are lost.
+	restored bool
 	// lost is set when the segment is damaged or removed.
 	lost    atomic.Bool
 	authors blockAuthors

@@ -104,7 +104,7 @@ func groupOf(c *Change) group {
 // sizeClass returns 0 for a change below 1 KiB, 1 for one below 32 KiB, and 2 for a larger one.
 // The keys of a deleted prefix all have 0, so that they stay together.
 func sizeClass(c *Change) uint8 {
-	switch size := c.size(); {
+	switch size := c.size() + c.Omitted; {
 	case size < 1<<10, c.Kind == PrefixDeleted:
 		return 0
 	case size < 32<<10:
@@ -151,7 +151,8 @@ func (g group) compare(h group) int {
 	return -1
 }
 
-// usage has the size of each group, in bytes.
+// usage has the size of each group, in bytes. It includes Change.Omitted, or a program with large
+// values would look small, and another's changes would go in place of its own.
 type usage map[group]int64
 
 func (u usage) total() (bytes int64) {
@@ -306,13 +307,14 @@ func divide(space int64, segments []*segment, counts func(Kind) bool) shares {
 	return sh
 }
 
-// usageOf estimates the disk space of the changes of some kinds in sealed segments.
+// usageOf estimates the disk space of the changes of some kinds in sealed segments, as if they had
+// their omitted values.
 func usageOf(segments []*segment, counts func(Kind) bool) usage {
 	sum := usage{}
 	for _, s := range segments {
 		// A summary counts the changes before compression, and without the rest of the file. So
 		// scale its numbers to the size of the file.
-		scale := float64(s.size) / float64(s.usage.total())
+		scale := float64(s.size) / float64(s.usage.total()-s.omitted)
 		for g, bytes := range s.usage {
 			if counts(g.kind) {
 				sum[g] += max(int64(scale*float64(bytes)), 1)

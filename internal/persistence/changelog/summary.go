@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"maps"
+	"math"
 	"slices"
 	"sort"
 
@@ -18,6 +19,8 @@ type summary struct {
 	// usage and load, the last value of builder.load, are set when the segment is sealed.
 	usage usage
 	load  int
+	// omitted is the sum of Change.Omitted.
+	omitted int64
 	// quietSize estimates the disk space of the quiet changes in a sealed segment, in bytes.
 	quietSize int64
 }
@@ -113,16 +116,26 @@ func (d *decoder) losses() losses {
 	return l
 }
 
+// omittedGroup is the entry that has summary.omitted among the stored groups, unless that is 0.
+var omittedGroup = group{kind: math.MaxInt8} // the highest varint of one byte
+
 func appendSummary(b []byte, s summary) []byte {
 	b = appendLosses(b, s.losses)
 	b = binary.AppendUvarint(b, uint64(s.load))
 	for _, g := range slices.SortedFunc(maps.Keys(s.usage), group.compare) {
-		b = appendBytes(b, []byte(g.path))
-		b = append(b, byte(g.kind), g.size)
-		b = appendBool(b, g.merged)
-		b = binary.AppendUvarint(b, uint64(s.usage[g]))
+		b = appendGroup(b, g, s.usage[g])
+	}
+	if s.omitted > 0 {
+		b = appendGroup(b, omittedGroup, s.omitted)
 	}
 	return b
+}
+
+func appendGroup(b []byte, g group, size int64) []byte {
+	b = appendBytes(b, []byte(g.path))
+	b = append(b, byte(g.kind), g.size)
+	b = appendBool(b, g.merged)
+	return binary.AppendUvarint(b, uint64(size))
 }
 
 // readSummary sets the summary of a sealed segment from its file.
@@ -137,6 +150,8 @@ func (s *segment) readSummary() error {
 		g := group{path: string(d.bytes()), kind: Kind(d.number()), size: uint8(d.number()), merged: d.bool()}
 		s.usage[g] = int64(d.number())
 	}
+	s.omitted = s.usage[omittedGroup]
+	delete(s.usage, omittedGroup)
 	s.measureQuiet()
 	return d.err
 }

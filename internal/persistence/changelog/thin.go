@@ -62,6 +62,11 @@ func (l *Log) thin() (work int64, err error) {
 		}
 		return minWork, l.giveUp(candidates[0])
 	}
+	if spared := l.sparedBefore(s, candidates); spared != nil {
+		if err := l.restoreValues(spared); !filesys.IsFull(err) {
+			return spared.work(), err
+		}
+	}
 	err = l.rewrite(&sh, s)
 	if !filesys.IsFull(err) {
 		return s.work(), err
@@ -73,6 +78,17 @@ func (l *Log) thin() (work int64, err error) {
 		}
 	}
 	return 0, nil
+}
+
+// sparedBefore returns a segment that is exempt from thinning, and whose omitted values may be in
+// the later segment s; nil if there is none.
+func (l *Log) sparedBefore(s *segment, candidates []*segment) *segment {
+	for _, spared := range l.exempt(l.limits) {
+		if spared.from.less(s.from) && spared.omitted > 0 && !spared.restored && !slices.Contains(candidates, spared) {
+			return spared
+		}
+	}
+	return nil
 }
 
 // thinnable returns the sealed segments that count toward the limit, and those of them that may be
@@ -207,6 +223,8 @@ func (l *Log) shouldMerge(a, b *segment) bool {
 	case !a.time.Truncate(period).Equal(b.time.Truncate(period)): // a would expire too late
 		return false
 	case a.size > 2*b.size+changeBlockBytes: // a would be copied again for each small neighbor
+		return false
+	case a.size+a.omitted+b.size+b.omitted > maxSegmentBytes: // see isFull
 		return false
 	}
 	return a.size+b.size <= l.limits.segmentSize() && a.load+b.load <= maxLoad

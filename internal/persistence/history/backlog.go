@@ -152,6 +152,11 @@ func (b *Backlog) readStride(
 		}
 	}
 	page, complete, err = b.readPage(ctx, stride, after, last, limit)
+	if err == nil {
+		var lookups int
+		lookups, err = b.h.completeValues(ctx, page)
+		b.filter.Plan.Decoded += lookups // each may have decoded a block
+	}
 	if b.Memory != nil {
 		size := 0
 		for _, c := range page {
@@ -162,6 +167,7 @@ func (b *Backlog) readStride(
 	return page, complete, err
 }
 
+// readPage returns a page whose omitted values may still be missing; see openValues.
 func (b *Backlog) readPage(
 	ctx context.Context, changes changelog.Range, after, upTo uint64, limit int,
 ) (page []Change, complete uint64, err error) {
@@ -169,6 +175,7 @@ func (b *Backlog) readPage(
 	b.rest = changelog.Position{}
 	size := 0
 	whole := 0 // this many changes of the page belong to complete indexes
+	open := openValues{}
 	for c, err := range changes.Forward(ctx, b.filter) {
 		if err != nil {
 			return nil, 0, err
@@ -188,13 +195,9 @@ func (b *Backlog) readPage(
 			b.rest = c.Position
 			return page, c.Index - 1, nil
 		}
-		page = append(page, Change{
-			Index:   c.Index,
-			Key:     bytes.Clone(c.Key),
-			Value:   bytes.Clone(c.After),
-			Deleted: c.After == nil,
-		})
-		size += len(c.Key) + len(c.Before) + len(c.After) // it decodes both while others wait for their turn
+		page = open.add(page, &c)
+		// It reads both records while others wait for their turn.
+		size += len(c.Key) + len(c.Before) + len(c.After) + c.Omitted
 	}
 	return page, upTo, nil
 }

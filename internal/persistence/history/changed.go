@@ -34,7 +34,8 @@ type EntryOptions struct {
 	Expected int
 }
 
-// KeyChange is the combined effect of some entries on a user's key. The receiver may keep it.
+// KeyChange is the combined effect of some entries on a user's key. The receiver may keep it, but
+// must not change the bytes of a value.
 type KeyChange struct {
 	Key []byte
 	// Before and After are nil if the key is absent. Both may be nil.
@@ -50,6 +51,7 @@ type KeyChange struct {
 // Changed calls fn, in order, for the users' keys with a prefix that the entry at the state's index
 // has changed. It takes their records from the changes, so its cost does not depend on the other
 // keys. One entry needs no other changes, so it also works beside busy keys in the thinned history.
+// But noise whose omitted value is lost counts as a missing change.
 //
 // The error is a CompactedError if changes are missing. With Earlier, fn has then got all keys up
 // to its last one, and the error is ErrBehind if the recorder takes long to reach the index.
@@ -74,7 +76,7 @@ func (r Reader) Changed(ctx context.Context, o EntryOptions, fn func(KeyChange) 
 	if err := r.checkEntry(ctx, f, o.Partial); err != nil {
 		return err
 	}
-	if err := s.visitEntry(ctx, o.After, rest); err != nil {
+	if err := s.visitEntry(ctx, o, rest); err != nil {
 		return err
 	}
 	return r.checkEntry(ctx, f, o.Partial) // the entry may have been thinned meanwhile
@@ -82,16 +84,19 @@ func (r Reader) Changed(ctx context.Context, o EntryOptions, fn func(KeyChange) 
 
 // checkEntry returns the error of Changed.
 func (r Reader) checkEntry(ctx context.Context, f changelog.Filter, partial bool) error {
-	entry := r.h.keys.between(r.index-1, r.index)
-	if entry.LastMissing(f) == 0 {
-		return nil
-	}
-	whole, err := r.h.keys.IsWhole(ctx, r.index)
+	whole, err := r.isWhole(ctx, f)
 	if err != nil || whole {
 		return err
 	}
 	refusal := &CompactedError{Oldest: r.h.oldest(&r.h.keys, f)}
-	for _, err := range entry.Remaining().Forward(ctx, f) {
+	for c, err := range r.h.keys.between(r.index-1, r.index).Remaining().Forward(ctx, f) {
+		if err != nil {
+			return err
+		}
+		lacks, err := r.lacksValue(&c)
+		if lacks {
+			continue
+		}
 		if err != nil || partial {
 			return err
 		}
@@ -99,6 +104,17 @@ func (r Reader) checkEntry(ctx context.Context, f changelog.Filter, partial bool
 		break
 	}
 	return refusal
+}
+
+// isWhole reports whether the history has all that an undo of the state's entry needs for the keys
+// of a filter.
+func (r Reader) isWhole(ctx context.Context, f changelog.Filter) (bool, error) {
+	if r.h.keys.between(r.index-1, r.index).LastMissing(f) > 0 {
+		if whole, err := r.h.keys.IsWhole(ctx, r.index); err != nil || !whole {
+			return false, err
+		}
+	}
+	return r.hasValues(ctx, f)
 }
 
 // changedScan is the state of one Reader.Changed.
@@ -111,15 +127,24 @@ type changedScan struct {
 	annotations map[uint64]*record.Annotation
 }
 
-func (s *changedScan) visitEntry(ctx context.Context, after []byte, f changelog.Filter) error {
-	entry, err := s.h.keys.entryFrom(s.index, after)
+func (s *changedScan) visitEntry(ctx context.Context, o EntryOptions, f changelog.Filter) error {
+	entry, err := s.h.keys.entryFrom(s.index, o.After)
 	if err != nil {
 		return err
 	}
 	for c, err := range entry.Forward(ctx, f) {
+		if err != nil {
+			return err
+		}
+		// A slice of the block would keep all of it in memory.
+		key, before, after := bytes.Clone(c.Key), bytes.Clone(c.Before), bytes.Clone(c.After)
+		if c.Omitted > 0 {
+			after, err = s.readOmitted(key, after)
+		}
+		if o.Partial && errors.Is(err, ErrCompacted) {
+			continue
+		}
 		if err == nil {
-			// A slice of the block would keep all of it in memory.
-			key, before, after := bytes.Clone(c.Key), bytes.Clone(c.Before), bytes.Clone(c.After)
 			err = s.visit(changelog.Net{Key: key, Before: before, After: after, Index: c.Index})
 		}
 		if err != nil {
@@ -160,7 +185,13 @@ func (s *changedScan) visitEntries(ctx context.Context, o EntryOptions, f change
 			if err := ctx.Err(); err != nil {
 				return err
 			}
-			if err := s.visit(net); err != nil {
+			if net.Omitted > 0 {
+				net.After, err = s.readOmitted(net.Key, net.After)
+			}
+			if err == nil {
+				err = s.visit(net)
+			}
+			if err != nil {
 				return err
 			}
 		}

@@ -22,6 +22,9 @@ type Commit struct {
 	RangeAt uint64
 	// RangeAnnotation is the annotation of that entry.
 	RangeAnnotation *record.Annotation
+	// Format is the format of the Raft log. Members copy each other's changes, so it decides how
+	// these are stored.
+	Format uint32
 }
 
 // Write is the net effect of one entry on one stored key.
@@ -70,6 +73,7 @@ type changeSource struct {
 	log    *namedLog
 	after  uint64 // changes up to this index are left out
 	yield  func(changelog.Change, error) bool
+	commit *Commit // the current one
 	writes []Write // the rest of the current commit
 	// held has the newest change and the Unchanged ones after it, which have heldBytes. Only the
 	// next change shows whether the first is the last that an undo of its index needs.
@@ -86,8 +90,8 @@ type changeSource struct {
 }
 
 func (s *changeSource) addCommits(commits []Commit) error {
-	for _, c := range commits {
-		s.writes = c.Writes
+	for i, c := range commits {
+		s.commit, s.writes = &commits[i], c.Writes
 		if c.RangeAt > s.after && s.log == &s.h.keys {
 			if err := s.addRanges(c); err != nil {
 				return err
@@ -166,6 +170,7 @@ func (s *changeSource) add(w *Write) error {
 	c.Index = w.Index
 	if isUsers(c.Key) {
 		s.classifyKey(&c, w)
+		omitValue(&c, s.commit)
 		s.lastKey = c.Index
 	} else {
 		classifyOther(&c)

@@ -119,6 +119,7 @@ func Open(closing context.Context, engine Storage, o Options) (_ *History, err e
 		}
 		if l == &h.keys {
 			files.HasBecomeNoise = h.hasBecomeNoise
+			files.WholeAfter = h.wholeAfter
 			files.ShortLived = o.ShortLived
 		}
 		l.Log, err = changelog.Open(files)

@@ -120,6 +120,9 @@ func (r Reader) checkRegistry(l *namedLog) error {
 // prove is Get for a key that may lack changes. It fails unless a remaining one proves the record.
 func (r Reader) prove(l *namedLog, key []byte) ([]byte, error) {
 	c, err := l.between(max(r.index, 1)-1, r.base).Remaining().First(key)
+	if err == nil && c.Index == r.index && c.Omitted > 0 { // only the next change has the value
+		c, err = l.between(r.index, r.base).Remaining().First(key)
+	}
 	switch {
 	case err != nil || c.Index == 0:
 		return nil, cmp.Or(err, changelog.ErrMissing)

@@ -77,6 +77,7 @@ func (u *Update) forHistory() (c history.Commit) {
 	if u.db.opts.History.Off {
 		return c
 	}
+	c.Format = u.Format
 	published := u.engine.Published()
 	for i, w := range u.writes {
 		if w.index > published && u.db.history.Covers(w.key) {

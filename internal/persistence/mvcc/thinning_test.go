@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/neogan74/konsul/internal/logformat"
 	"github.com/neogan74/konsul/internal/persistence/changelog"
 	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/persistence/keys"
@@ -27,6 +28,8 @@ type writer struct {
 	t   *testing.T
 	db  *DB
 	now time.Time
+	// format is that of the log for the next entries.
+	format uint32
 	// edits has the entry of each index, and present the records.
 	edits   []edit
 	present map[string]*record.KV
@@ -53,6 +56,7 @@ func newWriter(t *testing.T, limits history.Limits) *writer {
 		t:       t,
 		db:      db,
 		now:     time.Now().Truncate(time.Second),
+		format:  logformat.Newest,
 		edits:   []edit{{}},
 		present: map[string]*record.KV{},
 	}
@@ -64,6 +68,10 @@ func (w *writer) set(author, key, value string) uint64 {
 	return w.apply(edit{author: author, values: map[string]string{key: value}})
 }
 
+func (w *writer) setWithTTL(author, key, value string) uint64 {
+	return w.apply(edit{author: author, ttl: true, values: map[string]string{key: value}})
+}
+
 func (w *writer) random(size int) string { return string(randomBytes(uint64(len(w.edits)), size)) }
 
 func (w *writer) apply(e edit) uint64 {
@@ -73,6 +81,7 @@ func (w *writer) apply(e edit) uint64 {
 	}
 	e.time = w.now
 	u := w.db.NewUpdate(index)
+	u.Format = w.format
 	tx := u.At(index)
 	annotation := &record.Annotation{Time: record.WallMicros(e.time), Message: e.message}
 	if e.deletePrefix != "" {
@@ -297,12 +306,14 @@ func TestQuietChangesOutliveBusyOnes(t *testing.T) {
 		"a busy key in each folder": {
 			write: func(w *writer, i int) { w.set("ann", fmt.Sprintf("app/%d/status", i%3), w.random(1000)) },
 		},
+		// From format 7 on, new keys fill the history only with values too small to be omitted.
+		"keys with a TTL in the folder in format 6": {write: func(w *writer, i int) {
+			w.format = logformat.First
+			w.setWithTTL("ann", fmt.Sprintf("app/%04d", i), w.random(900))
+		}},
 		"keys with a TTL in the folder": {write: func(w *writer, i int) {
-			w.apply(edit{
-				author: "ann",
-				ttl:    true,
-				values: map[string]string{fmt.Sprintf("app/%04d", i): w.random(900)},
-			})
+			w.setWithTTL("ann", fmt.Sprintf("app/%04d", i), w.random(900))
+			w.setWithTTL("ann", fmt.Sprintf("app/small%04d", i), w.random(450))
 		}},
 		"a queue in the folder": {write: func(w *writer, i int) {
 			w.set("ann", fmt.Sprintf("app/%04d", i), w.random(900))
