@@ -108,10 +108,14 @@ func (c *client) unique() string {
 }
 
 // value returns a unique value. Some are large, because the log handles large entries differently,
-// and the engine stores records above 4 KiB as blobs and retains none above 8 KiB.
+// and the engine stores records above 4 KiB as blobs and retains none above 8 KiB. Others are just
+// large enough for the history to omit them from noise.
 func (c *client) value() []byte {
-	if c.rand.IntN(15) == 0 {
+	switch c.rand.IntN(15) {
+	case 0:
 		return []byte(c.unique() + strings.Repeat(".", c.rand.IntN(16<<10)))
+	case 1, 2, 3:
+		return []byte(c.unique() + strings.Repeat(".", 512))
 	}
 	return []byte(c.unique())
 }
