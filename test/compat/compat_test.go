@@ -264,6 +264,7 @@ func TestDataDirectoriesOpen(t *testing.T) {
 		n.Start()
 		n.WaitReady(testkit.Timeout)
 		f.undoLargeChanges(t, n)
+		f.undoNoise(t, n)
 		f.checkState(t, n)
 		assert.Subset(t, pastValues(t, n.Client, "app/color"), []string{"blue", "green"})
 		assert.Contains(t, pastValues(t, n.Client, "app/deleted"), "gone")
@@ -291,6 +292,7 @@ func TestLogsAreReplayed(t *testing.T) {
 		n.Start()
 		n.WaitReady(testkit.Timeout)
 		f.undoLargeChanges(t, n)
+		f.undoNoise(t, n)
 		f.checkState(t, n)
 	})
 }

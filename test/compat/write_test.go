@@ -118,6 +118,7 @@ func (f fixture) write(t *testing.T) {
 	konsul("acl", "token", "delete", "revoked") // leaves a marker
 	konsul("service", "check", "web", "ttl", "--status", "warning", "--output", "slow")
 	konsul("backup", "save", f.path("increment.snap"), "--since", index[1])
+	writeNoise(t, n) // after the backups, so that they do not have its key
 	n.Stop()
 	writeLargeChanges(t, n)
 
