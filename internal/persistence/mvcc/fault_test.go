@@ -50,7 +50,8 @@ func TestKilledWhileReplacing(t *testing.T) {
 		point string
 		isNew bool
 	}{
-		{"replace.after-mkdir", false}, {"replace.after-fill", false}, {"replace.after-sync", false},
+		{"replace.after-mkdir", false}, {"replace.after-load", false},
+		{"replace.after-fill", false}, {"replace.after-sync", false},
 		{"replace.before-switch", false}, {"replace.after-switch", true}, {"replace.after-swap", true},
 	} {
 		dir, oldSum := closedEngine(t, 40)

@@ -92,7 +92,7 @@ func TestACrashAtAnyPointOfARestore(t *testing.T) {
 	harness.Parallel(t)
 	points := []string{
 		"restore.after-begin", "restore.after-piece", "restore.after-upload", "restore.before-replace",
-		"replace.after-mkdir", "replace.after-fill", "replace.after-sync",
+		"replace.after-mkdir", "replace.after-load", "replace.after-fill", "replace.after-sync",
 		"replace.before-switch", "replace.after-switch", "replace.after-swap",
 		"restore.after-replace", "restore.after-commit",
 	}

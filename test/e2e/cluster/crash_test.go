@@ -54,8 +54,8 @@ func TestACrashAtAnyPointOfInstallingASnapshot(t *testing.T) {
 	for _, point := range testkit.Size(
 		[]string{"replace.after-fill", "replace.before-switch", "replace.after-switch"},
 		[]string{
-			"replace.after-mkdir", "replace.after-fill", "replace.after-sync", "replace.before-switch",
-			"replace.after-switch", "replace.after-swap",
+			"replace.after-mkdir", "replace.after-load", "replace.after-fill", "replace.after-sync",
+			"replace.before-switch", "replace.after-switch", "replace.after-swap",
 		}) {
 		t.Run(point, func(t *testing.T) {
 			if err := os.RemoveAll(victim.DataDir); err != nil {
