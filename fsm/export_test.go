@@ -28,3 +28,6 @@ func (f *FSM) HoldClock() (release func()) {
 	f.clock.mu.Lock()
 	return f.clock.mu.Unlock
 }
+
+// LimitSavedRest sets the bytes above which a COMMIT reads the pieces of its restore again.
+func (f *FSM) LimitSavedRest(bytes int) { f.maxSavedRest = bytes }

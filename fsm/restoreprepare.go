@@ -23,7 +23,7 @@ import (
 // adds the others. A node that has not prepared it, or has restarted since, does so at the COMMIT.
 
 // maxSavedRest bounds preparation.savedRest, in bytes. It does not affect the result.
-var maxSavedRest = 32 << 20
+const maxSavedRest = 32 << 20
 
 // preparation reads all pieces of a restore. Its result depends only on them.
 type preparation struct {
@@ -108,7 +108,7 @@ func (f *FSM) prepareLocked(index uint64, id string, chunks uint64) *preparation
 		defer close(p.done)
 		if err == nil {
 			defer view.Close()
-			err = p.run(ctx, f.db.Store(), view)
+			err = p.run(ctx, f.db.Store(), view, f.maxSavedRest)
 		}
 		p.err = err
 	}()
@@ -155,7 +155,7 @@ func (p *preparation) discard() {
 }
 
 // run verifies the pieces in view, and divides their records between draft and savedRest.
-func (p *preparation) run(ctx context.Context, engine *store.Store, view *mvcc.View) error {
+func (p *preparation) run(ctx context.Context, engine *store.Store, view *mvcc.View, maxSaved int) error {
 	format, err := readFormat(view)
 	if err != nil {
 		return err
@@ -174,7 +174,7 @@ func (p *preparation) run(ctx context.Context, engine *store.Store, view *mvcc.V
 	var scratch record.KV
 	unchanged := snapshot.Filter(&p.times, func(r snapshot.Record) (bool, error) {
 		depends := dependsOnCommit(r, &scratch)
-		if depends && saved.Len() <= maxSavedRest {
+		if depends && saved.Len() <= maxSaved {
 			return false, rest.Write(r)
 		}
 		return !depends, nil
@@ -184,7 +184,7 @@ func (p *preparation) run(ctx context.Context, engine *store.Store, view *mvcc.V
 		return fmt.Errorf("building the new engine: %w", err)
 	}
 	p.records, p.sum = backup.Footer().Records, sum.Sum(nil)
-	if _, err := rest.Close(); err != nil || saved.Len() > maxSavedRest {
+	if _, err := rest.Close(); err != nil || saved.Len() > maxSaved {
 		return err
 	}
 	p.savedRest = saved.Bytes()
