@@ -4,12 +4,17 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"testing"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
 
+	"github.com/neogan74/konsul/internal/persistence/store"
+	"github.com/neogan74/konsul/internal/security/encryption"
 	"github.com/neogan74/konsul/internal/snapshot"
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/offline"
@@ -60,6 +65,55 @@ func TestRestoreOffline(t *testing.T) {
 			t.Errorf("into a directory with a node in it: %v", err)
 		}
 	})
+}
+
+// The restore builds the engine. The first start must find what it finds after building one from
+// the snapshot.
+func TestTheFirstStartAfterAnOfflineRestoreBuildsNoEngine(t *testing.T) {
+	keyFile := filepath.Join(t.TempDir(), "key")
+	require.NoError(t, os.WriteFile(keyFile, []byte(encryption.NewKeyLine()), 0o600))
+	masterKeys, err := encryption.ReadKeyFile(keyFile)
+	require.NoError(t, err)
+	for name, keys := range map[string]*encryption.Keys{"plain": nil, "encrypted": masterKeys} {
+		bubble.Run(t, name, func(t *testing.T) {
+			old := raftstoretest.New(t, 1)
+			raftstoretest.Churn(t, old, 1, 30)
+			old.Nodes[0].MustPut("large", strings.Repeat("v", 100_000))
+			cfg := raftstoretest.Config(t, "new")
+			cfg.BindAddr, cfg.Encryption = bubble.Addr(t), keys
+			saved := raftstoretest.Save(t, old.Nodes[0], 0)
+			_, err := offline.Restore(t.Context(), cfg, raftstoretest.Source(t, saved), "")
+			require.NoError(t, err)
+			withoutEngine := cfg
+			withoutEngine.DataDir = t.TempDir()
+			require.NoError(t, os.CopyFS(withoutEngine.DataDir, os.DirFS(cfg.DataDir)))
+			require.NoError(t, os.RemoveAll(filepath.Join(withoutEngine.DataDir, "engine")))
+
+			type start struct {
+				historyStart, oldestChange, oldestSince uint64
+				counts                                  store.Counts
+				digest                                  [32]byte
+				events                                  []string
+			}
+			firstStart := func(cfg raftstore.Config, wantBuilds int) start {
+				log := new(testkit.Log)
+				cfg.Logger = hclog.New(&hclog.LoggerOptions{Output: log})
+				n := raftstoretest.Start(t, cfg)
+				defer n.Stop()
+				raftstoretest.WantContents(t, n, raftstoretest.Contents(t, old.Nodes[0]))
+				require.Len(t, log.Lines("fsm: restored snapshot"), wantBuilds)
+				db := n.Store.DB()
+				digest, _, err := db.Digest(t.Context(), n.Store.FSM().RestoreIndex())
+				require.NoError(t, err)
+				n.MustPut("after", "v")
+				return start{
+					db.History().Start(), db.History().Oldest([]byte("kv:")), db.OldestSince(),
+					db.Counts(), digest, logEventsOf(t, n),
+				}
+			}
+			require.Equal(t, firstStart(withoutEngine, 1), firstStart(cfg, 0))
+		})
+	}
 }
 
 // halting is a source that signals when its first record is wanted, and waits then.
