@@ -31,6 +31,9 @@ func (t *Transport) AppendEntries(
 		if err := t.sendParts(id, target, args, resp); err != nil {
 			return err
 		}
+		if !resp.Success && resp.Term <= args.Term && resp.LastLog == 0 && t.FoundEmpty != nil {
+			t.FoundEmpty()
+		}
 		return t.checkAddress(id, target)
 	}
 	sent := t.Acks.sending()

@@ -50,6 +50,9 @@ type Options struct {
 	CheckSnapshot func(*raft.InstallSnapshotRequest, io.Reader) error
 	// SnapshotEnded is called when raft has installed or dropped a snapshot that has arrived.
 	SnapshotEnded func()
+	// FoundEmpty, if not nil, is called when a follower reports that it has no entries. Raft sends
+	// it only heartbeats until the call returns.
+	FoundEmpty func()
 	// AskReceiver, if not nil, asks a follower whether it could now take the snapshot at an index,
 	// which has failed.
 	AskReceiver func(follower raft.Server, snapshotIndex uint64) Readiness
