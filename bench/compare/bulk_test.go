@@ -70,7 +70,7 @@ func TestAWrongValueOnOneMemberFailsTheVerification(t *testing.T) {
 	s := storedValues{values: map[string]map[string][]byte{"a": {}, "b": {}}}
 	for _, values := range s.values {
 		for key := range d.keys {
-			values[benchKey(int(firstBulkKey+key))] = d.value(key)
+			values[benchKey(int(d.first+key))] = d.value(key)
 		}
 	}
 	require.NoError(t, d.verify(t.Context(), s))

@@ -91,13 +91,8 @@ func (b bulkCluster) load(ctx context.Context, s system) error {
 	if err != nil {
 		return err
 	}
-	target, err := s.connect(b.addressesOf(s, 0), clientOptions{})
-	if err != nil {
-		return err
-	}
-	defer target.Close()
 	begin := time.Now()
-	if err := b.data.put(ctx, target); err != nil {
+	if err := putEach(ctx, b.data.dataset, s, b.addressesOf(s, 0), b.data.value); err != nil {
 		return err
 	}
 	end := time.Now()
@@ -258,7 +253,7 @@ func (b bulkCluster) restoreBesideWriters(ctx context.Context, k *konsul) (c cos
 	defer closeAll(clients)
 	// Only the restore can bring the samples back.
 	for _, key := range b.data.samples() {
-		if err := callOnce(ctx, clients[0], loadgen.Op{Kind: loadgen.Delete, Key: firstBulkKey + key}); err != nil {
+		if err := callOnce(ctx, clients[0], loadgen.Op{Kind: loadgen.Delete, Key: b.data.first + key}); err != nil {
 			return c, 0, err
 		}
 	}

@@ -10,10 +10,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-
-	"golang.org/x/sync/errgroup"
-
-	"github.com/neogan74/konsul/bench/loadgen"
 )
 
 const (
@@ -21,15 +17,11 @@ const (
 	firstBulkKey = 1_000_000_000
 	// bulkSamples is the number of values that verify compares on each member.
 	bulkSamples = 200
-	// A batch has at most as many keys as a transaction of etcd, and fits into a request of both.
-	batchKeys, batchBytes = 128, 800_000
-	// loaders is the number of batches in flight.
-	loaders = 8
 )
 
 // bulkData is the data with which `bench bulk` loads a cluster.
 type bulkData struct {
-	keys uint64
+	dataset
 	// name describes the values in the table.
 	name  string
 	bytes int
@@ -39,7 +31,7 @@ type bulkData struct {
 
 // newBulkData returns the fewest keys whose values have at least size bytes.
 func newBulkData(name string, size int, value func(key uint64) []byte) bulkData {
-	d := bulkData{name: name, value: value}
+	d := bulkData{first: firstBulkKey, name: name, value: value}
 	for ; d.bytes < size; d.keys++ {
 		d.bytes += len(value(d.keys))
 	}
@@ -78,45 +70,6 @@ func fileValues(dir string) (func(key uint64) []byte, error) {
 	return func(key uint64) []byte { return files[key%uint64(len(files))] }, nil
 }
 
-// batches returns the keys with their values, in their order.
-func (d bulkData) batches(yield func([]loadgen.Item) bool) {
-	var batch []loadgen.Item
-	var size int
-	for key := range d.keys {
-		value := d.value(key)
-		if len(batch) == batchKeys || (len(batch) > 0 && size+len(value) > batchBytes) {
-			if !yield(batch) {
-				return
-			}
-			batch, size = nil, 0
-		}
-		batch = append(batch, loadgen.Item{Key: firstBulkKey + key, Value: value})
-		size += len(value)
-	}
-	yield(batch)
-}
-
-// put writes each key once. Unlike preload, it sends each system the same batches with its official
-// client, and repeats none.
-func (d bulkData) put(ctx context.Context, target Target) error {
-	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(loaders)
-	for batch := range d.batches {
-		group.Go(func() error {
-			worker, err := target.NewWorker(ctx, 0)
-			if err != nil {
-				return err
-			}
-			defer worker.Close()
-			return worker.Do(ctx, &loadgen.Op{Kind: loadgen.Batch, Items: batch})
-		})
-		if ctx.Err() != nil {
-			break
-		}
-	}
-	return group.Wait()
-}
-
 // samples returns keys at equal distances, from the first to the last.
 func (d bulkData) samples() (keys []uint64) {
 	for i := range uint64(bulkSamples) {
@@ -127,7 +80,7 @@ func (d bulkData) samples() (keys []uint64) {
 
 // check returns an error unless the member at address has the value of a key.
 func (d bulkData) check(ctx context.Context, s system, address string, key uint64) error {
-	name := benchKey(int(firstBulkKey + key))
+	name := benchKey(int(d.first + key))
 	value, err := s.read(ctx, address, name)
 	if err != nil {
 		return fmt.Errorf("reading %s from %s: %w", name, address, err)

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/neogan74/konsul/bench/loadgen"
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/test/harness"
 )
@@ -118,4 +119,31 @@ func preload(ctx context.Context, d dataset, s system) error {
 		set, d.padding = etcdFiller(user, s.leader), s.padding
 	}
 	return fill(ctx, set, most, d)
+}
+
+// putEach writes every key with the client of the load.
+func putEach(ctx context.Context, d dataset, s system, addresses []string, value func(key uint64) []byte) error {
+	target, err := s.connect(addresses, clientOptions{})
+	if err != nil {
+		return err
+	}
+	defer target.Close()
+	const streams = 64
+	var wg sync.WaitGroup
+	errs := make([]error, streams)
+	for i := range streams {
+		var w loadgen.Worker
+		w, errs[i] = target.NewWorker(ctx, i)
+		if errs[i] != nil {
+			break
+		}
+		wg.Go(func() {
+			defer w.Close()
+			for key := uint64(i); key < d.keys && errs[i] == nil; key += streams {
+				errs[i] = w.Do(ctx, &loadgen.Op{Kind: loadgen.Put, Key: d.first + key, Value: value(key)})
+			}
+		})
+	}
+	wg.Wait()
+	return errors.Join(errs...)
 }

@@ -78,21 +78,13 @@ func (t *target) WatchKey(ctx context.Context, key uint64, started func(), recei
 // worker is one caller of the client.
 type worker struct{ target *target }
 
-// Do runs one operation. A get of a missing key fails, as it does for Konsul.
+// Do runs a put, a delete, a get or a list. A get of a missing key fails, as it does for Konsul.
 func (w worker) Do(ctx context.Context, op *loadgen.Op) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	key := w.target.keyName(op.Key)
 	if op.Kind == loadgen.Put {
 		_, err := w.target.Put(ctx, key, string(op.Value))
-		return err
-	}
-	if op.Kind == loadgen.Batch {
-		puts := make([]clientv3.Op, len(op.Items))
-		for i, item := range op.Items {
-			puts[i] = clientv3.OpPut(w.target.keyName(item.Key), string(item.Value))
-		}
-		_, err := w.target.Txn(ctx).Then(puts...).Commit()
 		return err
 	}
 	if op.Kind == loadgen.Delete {
