@@ -43,6 +43,9 @@ func (s *Store) Servers() []Server { return Members(s.raft.GetConfiguration().Co
 // AddNonvoter adds a member without a vote, or gives a member a new address: a
 // voter stays one. Leader only; the change is committed on return.
 func (s *Store) AddNonvoter(ctx context.Context, id, addr string) error {
+	if s.trans != nil {
+		defer s.trans.Moving(raft.ServerID(id), raft.ServerAddress(addr))()
+	}
 	return s.changeMembers(ctx, "adding "+id, func(d time.Duration) raft.Future {
 		return s.raft.AddNonvoter(raft.ServerID(id), raft.ServerAddress(addr), 0, d)
 	})

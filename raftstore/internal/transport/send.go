@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -65,14 +66,26 @@ func (t *Transport) heartbeatAccepted(id raft.ServerID, target raft.ServerAddres
 	t.stayConnected(id, target)
 }
 
-// checkAddress fails an exchange if the member has got another address meanwhile, so that raft
-// repeats it. After a success, raft reads the member's record without its lock, while its main
-// goroutine stores the new address there (updateLastAppended in v1.7.3).
+// Moving must enclose a change of the members that may give one another address. After a successful
+// exchange, raft reads the member's record without its lock, while its main goroutine may store the
+// new address there (updateLastAppended in v1.7.3). So exchanges with the former address fail from
+// now on, and Moving leaves raft the time to handle the last one that has succeeded.
+func (t *Transport) Moving(id raft.ServerID, to raft.ServerAddress) (done func()) {
+	moves := func(s raft.Server) bool { return s.ID == id && s.Address != to }
+	if !slices.ContainsFunc(t.servers(), moves) {
+		return func() {}
+	}
+	t.moving.Store(id, to)
+	time.Sleep(movePause)
+	return func() { t.moving.Delete(id) }
+}
+
+const movePause = 20 * time.Millisecond
+
+// checkAddress fails an exchange with the former address of a member, so that raft repeats it.
 func (t *Transport) checkAddress(id raft.ServerID, target raft.ServerAddress) error {
-	for _, s := range t.servers() {
-		if s.ID == id && s.Address != target {
-			return errMoved
-		}
+	if to, ok := t.moving.Load(id); ok && to != target {
+		return errMoved
 	}
 	return nil
 }

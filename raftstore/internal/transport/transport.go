@@ -98,6 +98,8 @@ type Transport struct {
 	connected sync.Map
 	// failedSnapshots has the failures of each follower whose last snapshot has failed.
 	failedSnapshots sync.Map
+	// moving has the new address of each member during Moving.
+	moving sync.Map
 	// partLimits has the result of nextPartBytes for each follower.
 	partLimits sync.Map
 

@@ -128,13 +128,17 @@ func TestADeposedLeaderSendsNoSnapshot(t *testing.T) {
 
 func TestAnExchangeWithTheFormerAddressOfAMemberFails(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		n1, r, n2 := pair(t, func(rpc raft.RPC) {
+		n1, _, n2 := pair(t, func(rpc raft.RPC) {
 			rpc.Respond(&raft.AppendEntriesResponse{Term: 1, Success: true}, nil)
 		})
-		r.n2Addr = "127.0.0.1:1"
+		done := n1.Moving("n2", "127.0.0.1:1")
 		m := &raft.AppendEntriesRequest{RPCHeader: header, Term: 1, PrevLogEntry: 1, PrevLogTerm: 1}
 		if err := n1.AppendEntries("n2", n2.LocalAddr(), m, &raft.AppendEntriesResponse{}); !errors.Is(err, errMoved) {
 			t.Errorf("it ended with %v", err)
+		}
+		done() // the change has failed
+		if err := n1.AppendEntries("n2", n2.LocalAddr(), m, &raft.AppendEntriesResponse{}); err != nil {
+			t.Error(err)
 		}
 	})
 }
