@@ -3,7 +3,6 @@ package fsm
 import (
 	"bytes"
 	"context"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
@@ -33,11 +32,10 @@ type preparation struct {
 	cancel context.CancelFunc
 	done   chan struct{} // closed when the fields below are set
 
-	err     error
-	header  snapshot.Header
-	records uint64
-	sum     []byte // of all pieces
-	times   backupTimes
+	err    error
+	header snapshot.Header
+	footer snapshot.Footer
+	times  backupTimes
 	// draft has the records that do not depend on the COMMIT. savedRest is a snapshot file with the
 	// others, or nil if they are too large: the COMMIT then reads the pieces again.
 	draft     *store.Draft
@@ -160,8 +158,7 @@ func (p *preparation) run(ctx context.Context, engine *store.Store, view *mvcc.V
 	if err != nil {
 		return err
 	}
-	sum := sha256.New()
-	backup, err := snapshot.NewReader(io.TeeReader(&pieces{ctx: ctx, view: view, of: p}, sum))
+	backup, err := snapshot.NewReader(&pieces{ctx: ctx, view: view, of: p})
 	if err != nil {
 		return err
 	}
@@ -183,7 +180,7 @@ func (p *preparation) run(ctx context.Context, engine *store.Store, view *mvcc.V
 	if err != nil {
 		return fmt.Errorf("building the new engine: %w", err)
 	}
-	p.records, p.sum = backup.Footer().Records, sum.Sum(nil)
+	p.footer = backup.Footer()
 	if _, err := rest.Close(); err != nil || saved.Len() > maxSaved {
 		return err
 	}

@@ -101,8 +101,8 @@ type Record struct {
 type Footer struct {
 	// Records is the number of records; Bytes is the total size of their keys and values.
 	Records, Bytes uint64
-	// Sum is the SHA-256 of every byte of the file before it.
-	Sum [32]byte
+	// Sum is the SHA-256 of every byte of the file before it, and FileSum that of the whole file.
+	Sum, FileSum [32]byte
 	// Size is the size of the file in bytes.
 	Size int64
 }

@@ -263,6 +263,8 @@ func (sr *Reader) readFooter() error {
 		return fmt.Errorf("reading snapshot: %w", err)
 	}
 	copy(sr.footer.Sum[:], b[17:])
+	sr.sum.Write(b[17:])
+	sr.sum.Sum(sr.footer.FileSum[:0])
 	sr.footer.Size += int64(len(b))
 	return io.EOF
 }

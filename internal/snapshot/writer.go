@@ -239,6 +239,7 @@ func (sw *Writer) Close() (Footer, error) {
 		return Footer{}, sw.err
 	}
 	sw.closed = true
+	sw.out.sum.Sum(sw.footer.FileSum[:0])
 	sw.footer.Size = sw.out.size
 	return sw.footer, nil
 }

@@ -3,10 +3,8 @@ package restore
 import (
 	"bufio"
 	"context"
-	"crypto/sha256"
 	"errors"
 	"fmt"
-	"hash"
 	"time"
 
 	"github.com/neogan74/konsul/fsm/command"
@@ -26,7 +24,6 @@ type proposer struct {
 	node    string
 	choices Choices
 	seq     uint64
-	sum     hash.Hash
 	// enter is called at the start of the commit. checkSpace is called before it, because replicas
 	// cannot refuse the entry. prepare follows checkSpace, with the index of the last piece.
 	enter      func(state)
@@ -53,7 +50,7 @@ type Choices struct {
 
 func newProposer(id, node string, c Choices, apply Apply) *proposer {
 	return &proposer{
-		apply: apply, id: id, node: node, choices: c, sum: sha256.New(), warn: func(string, ...any) {},
+		apply: apply, id: id, node: node, choices: c, warn: func(string, ...any) {},
 		enter: func(state) {}, checkSpace: func(context.Context, Space) error { return nil },
 		prepare: func(context.Context, uint64) {},
 	}
@@ -94,7 +91,7 @@ func (p *proposer) run(ctx context.Context, src snapshot.Source) (index uint64, 
 		Step:    command.Restore_COMMIT,
 		Id:      p.id,
 		Chunks:  p.seq,
-		Sha256:  p.sum.Sum(nil),
+		Sha256:  footer.FileSum[:],
 		WithAcl: p.choices.WithACL,
 		Index:   next,
 	}, p.choices)
@@ -129,7 +126,6 @@ func (p *proposer) Write(b []byte) (int, error) {
 		if err := p.step(&command.Restore{Step: command.Restore_CHUNK, Seq: p.seq, Data: rest[:n]}); err != nil {
 			return len(b) - len(rest), err
 		}
-		_, _ = p.sum.Write(rest[:n]) // a hash does not fail
 		p.seq++
 		rest = rest[n:]
 		failpoint.Hit("restore.after-piece")
