@@ -48,6 +48,29 @@ func TestSnapshotsFollowTheBytesOfTheLog(t *testing.T) {
 	})
 }
 
+func TestANewMemberGetsASnapshotInsteadOfALongLog(t *testing.T) {
+	for name, c := range map[string]struct {
+		megabytes int
+		replayed  bool
+	}{"long": {megabytes: 20}, "short": {megabytes: 4, replayed: true}} {
+		bubble.Run(t, name, func(t *testing.T) {
+			alone := raftstoretest.New(t, 1, func(_ int, cfg *raftstore.Config) { cfg.TrailingLogs = 2 })
+			raftstoretest.Init(t, alone, raftstoretest.ClusterID)
+			leader := alone.Leader()
+			for i := range 4 * c.megabytes {
+				leader.MustPut(fmt.Sprint("big", i), strings.Repeat("v", 256<<10))
+			}
+			last := leader.MustPut("last", "v")
+			joiner := raftstoretest.Start(t, raftstoretest.Config(t, "new"))
+			require.NoError(t, joiner.Store.SetClusterID(raftstoretest.ClusterID))
+			require.NoError(t, leader.Store.AddNonvoter(t.Context(), joiner.ID, joiner.Store.Addr()))
+			testkit.Eventually(t, "the new member to catch up", joiner.Store.Readable)
+			require.Equal(t, "v", joiner.MustGet("last"))
+			require.Equal(t, c.replayed, joiner.Store.SnapshotIndex() < last)
+		})
+	}
+}
+
 // behindASnapshot returns a cluster with a stopped follower that needs the leader's snapshot.
 // attempts returns how often a leader has read its snapshot for a follower.
 func behindASnapshot(t *testing.T) (c *raftstoretest.Cluster, follower *raftstoretest.Node, attempts func() int) {

@@ -11,7 +11,7 @@ import (
 // retainedTimes: the log is retained for followers until it is this many times as large as the
 // state. The log may be as large as the state when a follower begins to receive a snapshot. If its
 // link is faster than the writes, it misses less than that again until the end. The rest allows for
-// the installation.
+// the installation. After a longer log, the next snapshot is the faster way for the follower.
 const retainedTimes = 3
 
 // minRetainedBytes is the size up to which the log is retained beside a small state.
