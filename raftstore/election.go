@@ -78,11 +78,17 @@ func (e *electionTimer) checkContact() time.Duration {
 // electionDue returns when this follower should campaign if no leader contacts it. The result is
 // false during an election, which Raft times itself.
 func (e *electionTimer) electionDue() (due time.Time, ok bool) {
-	if len(e.servers()) == 0 || e.raft.State() != raft.Follower {
+	servers := e.servers()
+	if len(servers) == 0 || e.raft.State() != raft.Follower {
 		e.waitsSince = time.Now()
 		return due, false
 	}
 	contact := e.raft.LastContact()
+	// The only member of a restored cluster has no leader to wait for. One that began with an empty
+	// disk must wait for the calls of its former cluster; see alone.go.
+	if contact.IsZero() && len(servers) == 1 && e.fsm.RestoreIndex() > 0 {
+		return e.waitsSince, true
+	}
 	if contact.IsZero() { // a node that has just started has no leader that might be paused
 		return e.waitsSince.Add(e.cfg.Heartbeat * 3 / 4), true
 	}

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
@@ -236,5 +237,19 @@ func TestDirectoriesOfAnOfflineRestore(t *testing.T) {
 		require.NoError(t, os.Remove(member.DataDir+"/cluster.json"))
 		require.NoError(t, os.Remove(member.DataDir+"/checkpoint.json"))
 		require.ErrorContains(t, restore(member), "is not empty", "a member that has only its log")
+	})
+}
+
+func TestARestoredNodeLeadsAtOnce(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		source := raftstoretest.New(t, 1).Leader()
+		source.MustPut("a", "v")
+		cfg := raftstoretest.Config(t, "alone")
+		cfg.Heartbeat, cfg.Election = time.Second, time.Second
+		_, err := offline.Restore(t.Context(), cfg, raftstoretest.Source(t, raftstoretest.Save(t, source, 0)), "")
+		require.NoError(t, err)
+		began := time.Now()
+		raftstoretest.Start(t, cfg).MustPut("b", "v")
+		require.Less(t, time.Since(began), cfg.Heartbeat/4)
 	})
 }
