@@ -5,10 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"time"
 
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/fsm/statecheck"
+	"github.com/neogan74/konsul/internal/backup"
 	"github.com/neogan74/konsul/internal/failpoint"
 	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/security/acl"
@@ -111,26 +113,29 @@ func (p *proposer) upload(src snapshot.Source) (snapshot.Footer, error) {
 		return snapshot.Footer{}, err
 	}
 	failpoint.Hit("restore.after-begin")
-	w := bufio.NewWriterSize(p, command.MaxRestoreChunk)
-	footer, err := snapshot.Copy(w, src)
-	if err == nil {
-		err = w.Flush()
-	}
+	// The next piece is made while the previous one is proposed.
+	var footer snapshot.Footer
+	file, stop := backup.Pipe(func(pipe io.Writer) (err error) {
+		w := bufio.NewWriterSize(pipe, command.MaxRestoreChunk)
+		footer, err = snapshot.Copy(w, src)
+		if err != nil {
+			return err
+		}
+		return w.Flush()
+	})
+	_, err := io.CopyBuffer(p, file, make([]byte, command.MaxRestoreChunk))
+	stop()
 	return footer, err
 }
 
-// Write uploads the next pieces. All but the last are full.
-func (p *proposer) Write(b []byte) (int, error) {
-	for rest := b; len(rest) > 0; {
-		n := min(len(rest), command.MaxRestoreChunk)
-		if err := p.step(&command.Restore{Step: command.Restore_CHUNK, Seq: p.seq, Data: rest[:n]}); err != nil {
-			return len(b) - len(rest), err
-		}
-		p.seq++
-		rest = rest[n:]
-		failpoint.Hit("restore.after-piece")
+// Write uploads the next piece.
+func (p *proposer) Write(piece []byte) (int, error) {
+	if err := p.step(&command.Restore{Step: command.Restore_CHUNK, Seq: p.seq, Data: piece}); err != nil {
+		return 0, err
 	}
-	return len(b), nil
+	p.seq++
+	failpoint.Hit("restore.after-piece")
+	return len(piece), nil
 }
 
 func (p *proposer) step(m *command.Restore) error {

@@ -72,9 +72,9 @@ func (p *past) writeQuiet() {
 // change is one of the busy key, so an earlier write of it with an unknown outcome does not matter.
 func (p *past) writeMixed(mebibytes int) {
 	p.t.Helper()
-	for i := range 2 * mebibytes {
+	for i := range 4 * mebibytes {
 		p.write(busyKey, randomValue())
-		if i%6 == 0 {
+		if i%12 == 0 {
 			p.writeQuiet()
 		}
 	}

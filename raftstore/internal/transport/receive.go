@@ -75,6 +75,9 @@ func (t *Transport) prepare(from raft.ServerID, rpc *raft.RPC) error {
 	case *raft.RequestVoteRequest:
 		t.acceptCandidate(&m.RPCHeader, m.LastLogTerm, m.LastLogIndex)
 	case *raft.InstallSnapshotRequest:
+		if m.Term < t.node.Load().raft.CurrentTerm() {
+			break // raft discards it
+		}
 		rpc.Reader = &checkedStream{from: rpc.Reader, check: func(r io.Reader) error { return t.CheckSnapshot(m, r) }}
 	}
 	return nil
