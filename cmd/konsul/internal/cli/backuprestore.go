@@ -23,7 +23,7 @@ import (
 // restoreEffects and wayBack or noWayBack precede every restore into a running cluster, and
 // gentlerWays its question. The duration is from "Large values" in bench/README.md.
 const (
-	restoreEffects = "Writes pause while the nodes switch to the backup: about 5 to 8 s for 250 MB.\nThe history ends. "
+	restoreEffects = "Writes pause while the nodes switch to the backup: about 4 s for 250 MB.\nThe history ends. "
 	wayBack        = "For 7 days you can return to the replaced data as a whole.\n"
 	noWayBack      = "You may not be able to undo this restore, because the cluster is\n" +
 		"not known to keep the replaced data. Run `konsul backup save FILE` first.\n"
