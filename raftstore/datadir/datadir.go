@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"path/filepath"
 
@@ -116,6 +117,15 @@ func RecoverySteps(dir string) string {
 	}
 	return fmt.Sprintf("`konsul cluster reset --data-dir %s --http-addr OTHER-NODES` resets this node, "+
 		"which then copies all data from the others; with no other node left, restore a backup", wire.ShellQuote(dir))
+}
+
+// SpaceAbove returns the largest size for which HasSpace reports true now.
+func SpaceAbove(dir string, keep int64) int64 {
+	free, unlimited := HasSpace(dir, math.MaxInt64, keep)
+	if unlimited {
+		return math.MaxInt64
+	}
+	return free - keep
 }
 
 // HasSpace reports whether keep bytes stay free on the disk of dir after size more bytes are

@@ -111,11 +111,10 @@ func (d *Monitor) FitsAboveReserve(what string, need int64) error {
 
 // AboveReserve returns the largest need for which FitsAboveReserve succeeds now.
 func (d *Monitor) AboveReserve() int64 {
-	free, unlimited := datadir.HasSpace(d.dir, math.MaxInt64, d.reserve)
-	if unlimited || d.dir == "" {
+	if d.dir == "" {
 		return math.MaxInt64
 	}
-	return free - d.reserve
+	return datadir.SpaceAbove(d.dir, d.reserve)
 }
 
 // fits returns ErrDiskFull unless keep bytes stay free after need more bytes are written.

@@ -147,7 +147,8 @@ func writeState(
 		return err
 	}
 	written := snapshot.Filter(state, func(r snapshot.Record) (bool, error) { return true, file.Write(r) })
-	engineErr := buildEngine(ctx, cfg, keys, written)
+	space := datadir.SpaceAbove(cfg.DataDir, cfg.MinFreeSpace+cfg.Badger.LogSpace())
+	engineErr := buildEngine(ctx, cfg, keys, store.Within(written, space))
 	if engineErr != nil && !store.IsNoSpace(engineErr) {
 		return engineErr
 	}
