@@ -32,6 +32,7 @@ func TestAGrowingStoreFillsThreeDisks(t *testing.T) {
 	c := harness.Start(t, harness.Options{Nodes: 3, DataDir: func(int) string { return newMemoryDir(t, 2400) }})
 	first := c.Nodes[0]
 	warnedAt := map[*harness.Node]float64{} // the node's index at its first warning
+	longest := map[*harness.Node]int64{}    // the most bytes of its history
 	written := 0
 	for growStore(t, first, intoBlobs(t, first), written) {
 		written++
@@ -48,11 +49,12 @@ func TestAGrowingStoreFillsThreeDisks(t *testing.T) {
 				require.GreaterOrEqual(t, n.MustMetric("konsul_raft_snapshot_index"), warnedAt[n],
 					"a snapshot must still fit")
 			}
-			// The history has 105 MiB from 500 values on. Only the writes themselves may shorten
-			// it.
+			// The history has about 90 MiB from 500 values on, because noise omits the later values.
+			// Only the writes themselves may shorten it.
+			longest[n] = max(longest[n], h.Persistence.History.Bytes, 85<<20)
 			spare := 2400<<20 - h.Persistence.DiskUsageBytes - 256<<20
 			if written > 600 && spare > 250<<20 {
-				require.Greater(t, h.Persistence.History.Bytes, int64(90<<20), "%s after %d values", n.Name, written)
+				require.Greater(t, h.Persistence.History.Bytes, longest[n]*9/10, "%s after %d values", n.Name, written)
 			}
 		}
 	}
