@@ -49,8 +49,8 @@ func TestAGrowingStoreFillsThreeDisks(t *testing.T) {
 				require.GreaterOrEqual(t, n.MustMetric("konsul_raft_snapshot_index"), warnedAt[n],
 					"a snapshot must still fit")
 			}
-			// The history has about 90 MiB from 500 values on, because noise omits the later values.
-			// Only the writes themselves may shorten it.
+			// The history has about 90 MiB from 500 values on, because noise omits the later
+			// values. Only the writes themselves may shorten it.
 			longest[n] = max(longest[n], h.Persistence.History.Bytes, 85<<20)
 			spare := 2400<<20 - h.Persistence.DiskUsageBytes - 256<<20
 			if written > 600 && spare > 250<<20 {
