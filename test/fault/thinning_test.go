@@ -100,7 +100,7 @@ func shrinkHistory(t *testing.T, kind string, fill func(*disk) (ballast string, 
 	d, n := p.disks[0], p.Nodes[0]
 	past := newPast(t, n)
 	past.writeMixed(32)
-	for range 32 { // fills a segment with noise
+	for range 64 { // fills a segment with noise, which stores each value once
 		past.write(busyKey, randomValue())
 	}
 	past.leaveOnlyFiles()
