@@ -426,7 +426,9 @@ func (p *plan) fields(end uint64) keyFields {
 	decisions := p.decisions(end)
 	hasObstacle := p.response.Conflicts > 0
 	for _, possible := range decisions {
-		hasObstacle = hasObstacle || slices.Contains(possible, keyLocked)
+		// A locked key is no obstacle if it is as wanted, which the model cannot tell for a TTL.
+		isAsWanted := slices.Contains(possible, keyUnchanged) && p.response.Skipped == 0
+		hasObstacle = hasObstacle || (slices.Contains(possible, keyLocked) && !isAsWanted)
 	}
 	all := keyFields{}
 	for key, possible := range decisions {
