@@ -4,6 +4,7 @@ package cluster
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -209,6 +210,9 @@ func damageOne(t *testing.T, c *harness.Cluster, victim *harness.Node, pattern s
 				return err
 			}
 			_, err := c.TrySameDigest()
+			if err == nil && !victim.Running() { // the digests are only those of running nodes
+				return errors.New("it has found the damage after it was ready")
+			}
 			return err
 		}
 		if starts > 0 {
