@@ -68,7 +68,7 @@ type Config struct {
 	// A snapshot is due when the log since the last one is as large as the state, and has 64 MiB or
 	// SnapshotThreshold entries (8192). SnapshotInterval is the shortest time between two of them
 	// (10 s). TrailingLogs entries below a snapshot stay in the log, for followers that lag
-	// (10240). A busy follower with ample disk space waits for a longer log.
+	// (10240). A busy node with ample disk space waits for a longer log.
 	SnapshotThreshold uint64
 	SnapshotInterval  time.Duration
 	TrailingLogs      uint64

@@ -37,6 +37,6 @@ func OpenTrial(o Options, id *datadir.Identity) (f *Files, from Origin, err erro
 	if err := found.pick(f.Snapshots.Verify); err != nil {
 		return f, from, err
 	}
-	f.DB, err = OpenEngine(d.Options, d.keys)
+	f.DB, err = OpenEngine(o, keys)
 	return f, Origin{Base: found.meta, Newest: found.meta, Restore: found.meta != nil}, err
 }
