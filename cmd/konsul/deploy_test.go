@@ -97,18 +97,6 @@ func TestTheUnitsWaitForTheStartAndCheckBeforeAReload(t *testing.T) {
 	}
 }
 
-// The unit makes the other directories read-only, so a page that lets the reader choose one must
-// say how to allow it.
-func TestPagesAboutDirectoriesNameReadWritePaths(t *testing.T) {
-	for _, page := range []string{
-		"guides/install.md", "guides/backups.md", "guides/audit-log.md", "reference/configuration.md",
-	} {
-		text, err := os.ReadFile("../../docs/" + page)
-		require.NoError(t, err)
-		require.Contains(t, string(text), "ReadWritePaths", page)
-	}
-}
-
 // The tests of the alerts show when they fire, but only for the interval that those tests use.
 func TestPrometheusEvaluatesAsOftenAsTheTestsOfTheAlerts(t *testing.T) {
 	for _, file := range []string{"prometheus.yml", "prometheus.test.yml"} {

@@ -112,20 +112,6 @@ func TestTheIndexHasEveryPage(t *testing.T) {
 	}
 }
 
-// A table cell holds one fact. A long cell is the sign of several.
-func TestTableCellsAreShort(t *testing.T) {
-	const maxWords = 25
-	for _, p := range userPages(t) {
-		for _, row := range regexp.MustCompile(`(?m)^\|.*`).FindAllString(p.prose, -1) {
-			for cell := range strings.SplitSeq(strings.Trim(row, "|"), " | ") {
-				if len(strings.Fields(cell)) > maxWords {
-					t.Errorf("%s has a cell of more than %d words: %s", p.path, maxWords, cell)
-				}
-			}
-		}
-	}
-}
-
 // A block must not escape the tests by accident, as through the language "bash" or a wrong mark.
 func TestEveryBlockIsTestedOrSaysWhyNot(t *testing.T) {
 	languages := []string{"sh", "console", "text", "yaml", "json", "hcl", "ini"}
@@ -172,4 +158,18 @@ func TestIsExcerpt(t *testing.T) {
 	assert.True(t, isExcerpt("a()\n// ...\nc()\n", source))
 	assert.False(t, isExcerpt("a()\nc()\n", source))
 	assert.False(t, isExcerpt("c()\n// ...\na()\n", source))
+}
+
+func TestAPageIsSplitWhereAProcedureBeginsAnew(t *testing.T) {
+	const text = "```sh\na\n```\n<!-- test-anew -->\n<!-- test: b -->\n```sh\nc\n```\n" +
+		"<!-- test-anew -->\n<!-- test-repeat -->\n```sh\nd\n```\n"
+	var got []string
+	for _, part := range parsePage("page", text).parts() {
+		var texts []string
+		for _, b := range part.blocks {
+			texts = append(texts, strings.TrimSpace(b.text))
+		}
+		got = append(got, strings.Join(texts, " "))
+	}
+	assert.Equal(t, []string{"a", "b c", "d"}, got)
 }

@@ -34,6 +34,21 @@ type block struct {
 	text     string
 	// The comment <!-- MARK: ARGUMENT --> before a block says how to test it.
 	mark, argument string
+	// anew is set for the first block of a procedure that needs nothing from the blocks before it.
+	anew bool
+}
+
+// parts splits the page at each comment <!-- test-anew -->.
+func (p page) parts() []page {
+	parts := []page{{path: p.path}}
+	for _, b := range p.blocks {
+		if b.anew {
+			parts = append(parts, page{path: p.path})
+		}
+		last := &parts[len(parts)-1]
+		last.blocks = append(last.blocks, b)
+	}
+	return parts
 }
 
 // isRun reports whether TestPages runs the block in a shell.
@@ -69,7 +84,10 @@ func parsePage(path, text string) page {
 		case mark == nil:
 			prose.WriteString(line)
 		case mark[1] == "test":
-			p.blocks = append(p.blocks, block{line: i + 1, language: "sh", text: mark[2]})
+			p.blocks = append(p.blocks, block{line: i + 1, language: "sh", text: mark[2], anew: next.anew})
+			next.anew = false
+		case mark[1] == "test-anew":
+			next.anew = true
 		default:
 			next.mark, next.argument = mark[1], mark[2]
 		}

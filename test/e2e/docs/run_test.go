@@ -48,17 +48,19 @@ func printServiceAccount() {
 func TestPages(t *testing.T) {
 	for _, p := range userPages(t) {
 		name, inDocs := strings.CutPrefix(p.path, "docs/")
-		if !inDocs || !slices.ContainsFunc(p.blocks, block.isRun) {
-			continue
-		}
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			s := startShell(t, true)
-			if slices.ContainsFunc(p.blocks, usesGo) {
-				require.NoError(t, fillGoCaches())
+		for _, part := range p.parts() {
+			if !inDocs || !slices.ContainsFunc(part.blocks, block.isRun) {
+				continue
 			}
-			s.mustFollow(p)
-		})
+			t.Run(fmt.Sprintf("%s:%d", name, part.blocks[0].line), func(t *testing.T) {
+				t.Parallel()
+				s := startShell(t, true)
+				if slices.ContainsFunc(part.blocks, usesGo) {
+					require.NoError(t, fillGoCaches())
+				}
+				s.mustFollow(part)
+			})
+		}
 	}
 }
 
