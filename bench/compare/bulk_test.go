@@ -8,10 +8,12 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
 
 func TestBulkLoadsJoinsAndRestoresASmallCluster(t *testing.T) {
+	testkit.Long(t) // it needs the program
 	if runtime.GOOS != "linux" {
 		t.Skip("the benchmark needs /proc and several loopback addresses")
 	}

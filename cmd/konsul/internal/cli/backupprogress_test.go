@@ -16,8 +16,9 @@ import (
 func TestARestoreShowsEachPhaseOnce(t *testing.T) {
 	testkit.Long(t)
 	t.Parallel()
-	responses := make(chan string, 5)
+	responses := make(chan string, 6)
 	responses <- `{"phase":"replicating","done_bytes":1048576}`
+	responses <- `{"phase":"preparing","done_bytes":3145728,"total_bytes":4194304}`
 	responses <- `{"phase":"verifying","done_bytes":1048576,"total_bytes":4194304}`
 	responses <- `{"phase":"replicating","done_bytes":4194304}`
 	responses <- `{"phase":"building","done_bytes":2097152,"total_bytes":4194304}`
@@ -49,7 +50,7 @@ func TestARestoreShowsEachPhaseOnce(t *testing.T) {
 	require.Zero(t, o.code, o.stderr)
 	require.Regexp(t,
 		`^Writes pause .*\nThe history ends.*\n(checking on the node: \d+ s\n)+(copying to all nodes: 1.0 MiB.*\n)+`+
-			`(verifying .*25 %.*\n)+(building .*50 %.*\n)+(saving snapshots .*\n)+`+
+			`(preparing .*75 %.*\n)+(verifying .*25 %.*\n)+(switching .*50 %.*\n)+(saving snapshots .*\n)+`+
 			`undo: konsul backup restore --on-node before-restore-10 --http-addr .*\n$`, o.stderr)
 }
 
