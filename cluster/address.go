@@ -62,7 +62,7 @@ func (l *leader) checkReplaced(ctx context.Context, other raftstore.Server) erro
 	}
 	ctx, cancel := context.WithTimeout(ctx, l.time.ask)
 	defer cancel()
-	b := newBackoff(20*time.Millisecond, 200*time.Millisecond)
+	b := sleep.Backoff{First: 20 * time.Millisecond, Limit: 200 * time.Millisecond, Jitter: true}
 	for {
 		_, err := l.poller.ask(ctx, other)
 		switch {
@@ -72,7 +72,7 @@ func (l *leader) checkReplaced(ctx context.Context, other raftstore.Server) erro
 			return fmt.Errorf("node %s responds at %s; remove it first with `konsul cluster leave`: %w",
 				other.ID, other.Address, ErrAddressInUse)
 		}
-		if sleep.For(ctx, b.NextBackOff()) != nil {
+		if sleep.For(ctx, b.Next()) != nil {
 			return fmt.Errorf("%s belongs to node %s, which does not respond; "+
 				"if it will not come back, remove it first with `konsul cluster leave`: %w",
 				other.Address, other.ID, ErrAddressInUse)

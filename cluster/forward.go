@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/internal/peer"
 	"github.com/neogan74/konsul/raftstore"
 )
@@ -39,7 +40,7 @@ func (m *Manager) onLeader[Req, Resp any](ctx context.Context, method uint16, re
 		return nothing, fmt.Errorf("%w: this node is not in a cluster", raftstore.ErrNoLeader)
 	}
 	giveUpAt := time.Now().Add(m.time.forward)
-	b := newBackoff(20*time.Millisecond, 250*time.Millisecond)
+	b := sleep.Backoff{First: 20 * time.Millisecond, Limit: 250 * time.Millisecond, Jitter: true}
 	unknown := false
 	for {
 		changed := m.store.LeaderChanges()
@@ -51,7 +52,7 @@ func (m *Manager) onLeader[Req, Resp any](ctx context.Context, method uint16, re
 		if !repeatable(err, idempotent) || time.Now().After(giveUpAt) {
 			return nothing, raftstore.UnknownIf(unknown, err)
 		}
-		if pauseOr(ctx, b.NextBackOff(), changed, nil) != nil {
+		if pauseOr(ctx, b.Next(), changed, nil) != nil {
 			return nothing, raftstore.UnknownIf(unknown, err)
 		}
 	}

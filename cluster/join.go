@@ -17,7 +17,7 @@ import (
 // enter brings a node without state into a cluster, a new or an existing one. It returns when the
 // node has state, or with an error that further attempts would repeat.
 func (m *Manager) enter(ctx context.Context) error {
-	b := newBackoff(m.time.retryMin, m.time.retryMax)
+	b := sleep.Backoff{First: m.time.retryMin, Limit: m.time.retryMax, Jitter: true}
 	for !m.store.HasState() && !m.store.Removed() {
 		if err := m.attempt(ctx); err != nil {
 			return err
@@ -25,7 +25,7 @@ func (m *Manager) enter(ctx context.Context) error {
 		if m.store.HasState() {
 			break
 		}
-		if err := sleep.For(ctx, b.NextBackOff()); err != nil {
+		if err := sleep.For(ctx, b.Next()); err != nil {
 			return err
 		}
 	}
@@ -137,7 +137,7 @@ func (m *Manager) SendJoin(ctx context.Context, addr string) (JoinResponse, erro
 	if err := m.checkTarget(s); err != nil {
 		return resp, err
 	}
-	b := newBackoff(m.time.retryMin, m.time.retryMax)
+	b := sleep.Backoff{First: m.time.retryMin, Limit: m.time.retryMax, Jitter: true}
 	for {
 		resp, err = m.joinThrough(ctx, *s)
 		if err == nil && m.store.HasState() {
@@ -146,7 +146,7 @@ func (m *Manager) SendJoin(ctx context.Context, addr string) (JoinResponse, erro
 		if err != nil && !temporary(err) {
 			return resp, fmt.Errorf("joining through %s: %w", s.base, err)
 		}
-		if werr := sleep.For(ctx, b.NextBackOff()); werr != nil {
+		if werr := sleep.For(ctx, b.Next()); werr != nil {
 			return resp, fmt.Errorf("joining through %s: %w", s.base, errors.Join(err, werr))
 		}
 	}

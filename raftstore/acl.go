@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/internal/logformat"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
@@ -115,7 +116,8 @@ func (s *Store) proposeACL(m *command.Acl) error {
 // retryACL calls propose until it succeeds, also while there is no leader or no cluster yet. It
 // returns false if the store stops.
 func (s *Store) retryACL(propose func() error) bool {
-	for pause := aclRetry; ; pause = min(2*pause, aclRetryMax) {
+	pauses := sleep.Backoff{First: aclRetry, Limit: aclRetryMax}
+	for round := 0; ; round++ {
 		changed := s.LeaderChanges()
 		err := propose()
 		if err == nil {
@@ -123,9 +125,9 @@ func (s *Store) retryACL(propose func() error) bool {
 		}
 		s.log.Debug("proposing the first token or its reset failed", "error", err)
 		select {
-		case <-time.After(pause):
+		case <-time.After(pauses.At(round)):
 		case <-changed:
-			pause = aclRetry
+			round = 0
 		case <-s.closing.Done():
 			return false
 		}

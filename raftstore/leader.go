@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/internal/logformat"
 	"github.com/neogan74/konsul/raftstore/internal/future"
 )
@@ -60,7 +61,8 @@ func (l *leadership) LeaderChanges() <-chan struct{} {
 // pause delays a retry until the leader changes. It waits only briefly, because the change may have
 // come before the failed attempt.
 func (l *leadership) pause(ctx context.Context, changed <-chan struct{}, attempt int) {
-	t := time.NewTimer(min(10*time.Millisecond<<min(attempt, 4), 100*time.Millisecond))
+	b := sleep.Backoff{First: 10 * time.Millisecond, Limit: 100 * time.Millisecond}
+	t := time.NewTimer(b.At(attempt))
 	defer t.Stop()
 	select {
 	case <-changed:

@@ -158,7 +158,7 @@ func newClientLoop(r *run, worker Worker, id int) *clientLoop {
 
 func (c *clientLoop) loop(ctx context.Context) {
 	var op Op
-	pause := time.Duration(0)
+	pauses := sleep.Backoff{First: time.Millisecond, Limit: 100 * time.Millisecond}
 	now := time.Since(c.run.base)
 	for ctx.Err() == nil {
 		start, counts := c.run.admit(now)
@@ -178,12 +178,11 @@ func (c *clientLoop) loop(ctx context.Context) {
 		}
 		if err == nil {
 			now = end
-			pause = 0
+			pauses.Reset()
 			continue
 		}
 		c.failed.Add(1)
-		pause = min(max(2*pause, time.Millisecond), 100*time.Millisecond)
-		_ = sleep.For(ctx, pause) // a target that refuses at once would get millions of requests
+		_ = sleep.For(ctx, pauses.Next()) // a target that refuses at once would get millions of requests
 		now = time.Since(c.run.base)
 	}
 }

@@ -273,9 +273,6 @@ func (l *lastAttempt) Unwrap() error { return l.last.cause }
 
 // Backoff grows from backoffMin to backoffMax, each with up to half of it in jitter.
 func Backoff(round int) time.Duration {
-	d := backoffMax
-	if round < 6 {
-		d = min(backoffMin<<round, backoffMax)
-	}
-	return d/2 + rand.N(d/2+1)
+	b := sleep.Backoff{First: backoffMin, Limit: backoffMax, Jitter: true}
+	return b.At(round)
 }

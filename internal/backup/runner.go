@@ -106,7 +106,8 @@ func (r *runner) trigger(task int) {
 // retry calls step until it succeeds, with pauses that double. It returns false if ctx has ended.
 func (r *runner) retry(ctx context.Context, task int, step func(context.Context) error) bool {
 	var logged time.Time
-	for pause := time.Second; ; pause *= 2 {
+	pauses := sleep.Backoff{First: time.Second}
+	for {
 		err := step(ctx)
 		if ctx.Err() != nil {
 			return false
@@ -116,10 +117,11 @@ func (r *runner) retry(ctx context.Context, task int, step func(context.Context)
 		case err == nil:
 			return true
 		case errors.As(err, new(costlyError)):
-			pause = min(pause, maxCostlyPause, r.Every)
+			pauses.Limit = min(maxCostlyPause, r.Every)
 		default:
-			pause = min(pause, maxPause)
+			pauses.Limit = maxPause
 		}
+		pause := pauses.Next()
 		if time.Since(logged) >= time.Minute {
 			logged = time.Now()
 			r.Log.Error("a scheduled backup failed; retrying", "in", pause, "error", err)

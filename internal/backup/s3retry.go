@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws/retry"
-	"github.com/cenkalti/backoff/v5"
 
 	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/internal/outbound"
@@ -30,25 +29,19 @@ const (
 	// response does not reach a container, and the SDK needs the time to ask without a token.
 	tokenTimeout = time.Second
 
-	// Each pause varies by a third, so that concurrent downloads do not retry at the same moment.
-	firstRetryPause = 75 * time.Millisecond
-	maxRetryPause   = 3 * time.Second
+	// Jitter shortens these, so that concurrent downloads do not retry at the same moment.
+	firstRetryPause = 100 * time.Millisecond
+	maxRetryPause   = 4 * time.Second
 )
 
 // retry repeats a request while it fails temporarily, for retryFor after its first failure. It
-// returns the last error. The SDK would count tries, and backoff.Retry would count from the start
-// of a long upload.
+// returns the last error. The SDK would count tries instead.
 func (s *s3Store) retry(ctx context.Context, request func() error) error {
 	err := s.client.send(ctx, request)
 	giveUp := time.Now().Add(s.retryFor)
-	pauses := backoff.ExponentialBackOff{
-		InitialInterval:     firstRetryPause,
-		MaxInterval:         maxRetryPause,
-		Multiplier:          2,
-		RandomizationFactor: 1.0 / 3,
-	}
+	pauses := sleep.Backoff{First: firstRetryPause, Limit: maxRetryPause, Jitter: true}
 	for s.client.isTemporary(err) && time.Now().Before(giveUp) {
-		if sleep.For(ctx, pauses.NextBackOff()) != nil {
+		if sleep.For(ctx, pauses.Next()) != nil {
 			break
 		}
 		err = s.client.send(ctx, request)

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/internal/security/nodetls"
 )
 
@@ -122,14 +123,14 @@ func (c *Client) link(to target) (*link, error) {
 type link struct {
 	target
 
-	mu      sync.Mutex
-	conn    *clientConn
-	retired []*clientConn // outdated; they end when their requests do
-	dialing chan struct{}
-	lastErr error
-	retryAt time.Time
-	backoff time.Duration
-	closed  bool
+	mu       sync.Mutex
+	conn     *clientConn
+	retired  []*clientConn // outdated; they end when their requests do
+	dialing  chan struct{}
+	lastErr  error
+	retryAt  time.Time
+	failures int // of dials, in a row
+	closed   bool
 }
 
 // connection returns the live connection or dials one. Concurrent callers share the dial.
@@ -188,12 +189,13 @@ func (l *link) dial(d *Dialer, done chan struct{}) {
 		return
 	}
 	if err != nil {
-		l.backoff = min(max(2*l.backoff, minBackoff), maxBackoff)
-		l.retryAt = time.Now().Add(l.backoff)
+		b := sleep.Backoff{First: minBackoff, Limit: maxBackoff}
+		l.retryAt = time.Now().Add(b.At(l.failures))
+		l.failures++
 		l.lastErr = err
 		return
 	}
-	l.backoff = 0
+	l.failures = 0
 	l.lastErr = nil
 	l.retryAt = time.Time{}
 	if l.conn != nil && !l.conn.dead() {

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"testing"
 	"time"
+
+	"github.com/neogan74/konsul/internal/clock/sleep"
 )
 
 // Timeout ends a test that hangs. It is not a bound on speed: a correct program stays far below it
@@ -31,7 +33,8 @@ func Permanent(err error) error { return permanent{err} }
 // last error. It also works inside a synctest bubble.
 func Poll(timeout time.Duration, fn func() error) error {
 	deadline := time.Now().Add(timeout)
-	for interval := minInterval; ; interval = min(2*interval, maxInterval) {
+	intervals := sleep.Backoff{First: minInterval, Limit: maxInterval}
+	for {
 		last := time.Now().After(deadline)
 		err := fn()
 		if err == nil {
@@ -43,7 +46,7 @@ func Poll(timeout time.Duration, fn func() error) error {
 		if last {
 			return fmt.Errorf("timed out after %s: %w", timeout, err)
 		}
-		time.Sleep(interval)
+		time.Sleep(intervals.Next())
 	}
 }
 

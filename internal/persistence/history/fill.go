@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/internal/persistence/changelog"
 )
 
@@ -42,7 +43,8 @@ type attempts struct {
 
 // pause returns the time after which Fill asks for the same gap again.
 func (a *attempts) pause() time.Duration {
-	return askAgainAfter << min(max(a.broken-maxBrokenCopies, 0), maxDoublings)
+	b := sleep.Backoff{First: askAgainAfter, Limit: askAgainAfter << maxDoublings}
+	return b.At(a.broken - maxBrokenCopies)
 }
 
 // ExpectCopy sets Report.Fetching and CopyUnfinished if the history has a gap, so that it does not

@@ -4,6 +4,8 @@ import (
 	"math"
 	"sync/atomic"
 	"time"
+
+	"github.com/neogan74/konsul/internal/clock/sleep"
 )
 
 const (
@@ -175,5 +177,6 @@ func (t *Ticker) sleep(d time.Duration, changed <-chan struct{}) bool {
 }
 
 func retryPause(failures int) time.Duration {
-	return min(tickRetry<<min(failures-1, 8), tickRetryMax)
+	b := sleep.Backoff{First: tickRetry, Limit: tickRetryMax}
+	return b.At(failures - 1)
 }

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/neogan74/konsul/internal/clock/sleep"
 )
 
 // Raft repeats a failed snapshot within 10 s, and reads all of it each time, even if the follower
@@ -73,7 +75,8 @@ func (t *Transport) countFailure(id raft.ServerID, args *raft.InstallSnapshotReq
 	}
 	t.failedSnapshots.Store(id, failures{term: args.Term, count: earlier.count + 1})
 	first := time.Duration(float64(args.Size) / firstResendRate * float64(time.Second))
-	return min(first<<min(earlier.count, maxResendDoublings), maxResendPause)
+	b := sleep.Backoff{First: first, Limit: maxResendPause}
+	return b.At(min(earlier.count, maxResendDoublings))
 }
 
 // askReceiver asks a follower at its present address, which may have changed during the wait.

@@ -44,22 +44,21 @@ var retry = trigger{after: time.Nanosecond}
 
 // runReconciler runs a reconciler until ctx ends, at most once every Runner.every.
 func (r *Runner) runReconciler(ctx context.Context, d reconciler) {
-	pause := time.Duration(0)
+	pauses := sleep.Backoff{First: r.every, Limit: maxPause}
 	for ctx.Err() == nil {
 		index, next, err := r.runOnce(ctx, d)
 		if err == nil {
-			pause = 0
+			pauses.Reset()
 			_ = sleep.For(ctx, r.every)
 			r.await(ctx, d, index, next)
 			continue
 		}
-		pause = min(max(2*pause, r.every), maxPause)
 		if raftstore.NotApplied(err) { // there is no leader yet, for example
 			r.log.Debug("cannot run yet; retrying", "reconciler", d.name, "error", err)
 		} else if ctx.Err() == nil {
 			r.log.Warn("failed; retrying", "reconciler", d.name, "error", err)
 		}
-		_ = sleep.For(ctx, pause)
+		_ = sleep.For(ctx, pauses.Next())
 	}
 }
 

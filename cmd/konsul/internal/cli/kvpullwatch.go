@@ -34,7 +34,8 @@ func (p *pullCommand) follow(cmd *cobra.Command, c *client.Client) error {
 	states := make(chan client.PrefixState, 1)
 	receiver.Go(func() { stop(p.receive(ctx, cmd, c, states)) })
 
-	f := &pullFollower{pullCommand: p, cmd: cmd, verbose: true, pause: minPullPause}
+	f := &pullFollower{pullCommand: p, cmd: cmd, verbose: true}
+	f.pauses = sleep.Backoff{First: minPullPause, Limit: maxPullPause}
 	var state client.PrefixState
 	for {
 		select {
@@ -85,7 +86,7 @@ type pullFollower struct {
 	*pullCommand
 	cmd      *cobra.Command
 	retry    <-chan time.Time // nil while the directory is equal to the state
-	pause    time.Duration    // after the next failure
+	pauses   sleep.Backoff    // after failures
 	verbose  bool             // the next success prints a summary even without a change
 	reported []string         // the errors of the last attempt
 }
@@ -107,12 +108,11 @@ func (f *pullFollower) attempt(state client.PrefixState) error {
 // schedule sets the time of the next attempt, which a new state may precede.
 func (f *pullFollower) schedule(failed, hasProblems bool) {
 	if failed {
-		f.retry = time.After(f.pause)
-		f.pause = min(2*f.pause, maxPullPause)
+		f.retry = time.After(f.pauses.Next())
 		return
 	}
 	f.retry = nil
-	f.pause = minPullPause
+	f.pauses.Reset()
 	if hasProblems {
 		f.retry = time.After(problemPause)
 	}
