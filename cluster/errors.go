@@ -3,6 +3,7 @@ package cluster
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/neogan74/konsul/raftstore"
 )
@@ -42,38 +43,29 @@ type InvalidError struct {
 func (e *InvalidError) Error() string { return fmt.Sprintf("%s: %s", e.Field, e.Why) }
 
 // codes maps errors to their names in responses to other nodes, over internal/peer and HTTP. The
-// first match wins, so an unknown outcome comes before all refusals.
-var codes = []struct {
-	code string
-	err  error
-}{
-	{"outcome_unknown", raftstore.ErrOutcomeUnknown},
-	{"wrong_cluster", raftstore.ErrWrongCluster},
-	{"removed", raftstore.ErrRemoved},
-	{"not_leader", raftstore.ErrNotLeader},
-	{"not_member", raftstore.ErrNotMember},
-	{"no_leader", raftstore.ErrNoLeader},
-	{"shutting_down", raftstore.ErrShuttingDown},
-	{"overloaded", raftstore.ErrOverloaded},
-	{"disk_full", raftstore.ErrDiskFull},
-	{"member_not_found", ErrUnknownMember},
-	{"last_voter", ErrLastVoter},
-	{"would_lose_quorum", ErrWouldLoseQuorum},
-	{"not_voter", ErrNotVoter},
-	{"transfer_failed", ErrTransferFailed},
-	{"address_in_use", ErrAddressInUse},
-	{"member_exists", ErrMemberExists},
-	{"not_admitted", ErrNotAdmitted},
-	{"not_formed", ErrNotFormed},
-	{"not_ready", raftstore.ErrNotReady},
-}
+// first match wins. This package's errors precede only the last of raftstore, ErrNotReady: a
+// transfer that has failed because the node was not ready is "transfer_failed".
+var codes = func() []raftstore.ErrorCode {
+	ofStore := raftstore.ErrorCodes()
+	return slices.Insert(ofStore, len(ofStore)-1, []raftstore.ErrorCode{
+		{Name: "member_not_found", Err: ErrUnknownMember},
+		{Name: "last_voter", Err: ErrLastVoter},
+		{Name: "would_lose_quorum", Err: ErrWouldLoseQuorum},
+		{Name: "not_voter", Err: ErrNotVoter},
+		{Name: "transfer_failed", Err: ErrTransferFailed},
+		{Name: "address_in_use", Err: ErrAddressInUse},
+		{Name: "member_exists", Err: ErrMemberExists},
+		{Name: "not_admitted", Err: ErrNotAdmitted},
+		{Name: "not_formed", Err: ErrNotFormed},
+	}...)
+}()
 
 // Code returns the stable name of an error of this package or of raftstore, as in the HTTP API; ""
 // if it has none.
 func Code(err error) string {
 	for _, c := range codes {
-		if errors.Is(err, c.err) {
-			return c.code
+		if errors.Is(err, c.Err) {
+			return c.Name
 		}
 	}
 	if errors.As(err, new(*InvalidError)) {
@@ -98,8 +90,8 @@ func fromCode(code, field, text string) error {
 		return &remoteError{text: text, err: &InvalidError{Field: field, Why: text}}
 	}
 	for _, c := range codes {
-		if c.code == code {
-			return &remoteError{text: text, err: c.err}
+		if c.Name == code {
+			return &remoteError{text: text, err: c.Err}
 		}
 	}
 	return &remoteError{text: text}

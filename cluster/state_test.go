@@ -128,9 +128,9 @@ func TestNonMembersAtAJoinAddress(t *testing.T) {
 
 func TestErrorsKeepTheirMeaningOnTheWire(t *testing.T) {
 	for _, c := range codes {
-		w := toWire(c.err)
-		if err := fromCode(w.Code, w.Field, w.Text); !errors.Is(err, c.err) || Code(err) != c.code {
-			t.Errorf("%s: became %v (%s)", c.code, err, Code(err))
+		w := toWire(c.Err)
+		if err := fromCode(w.Code, w.Field, w.Text); !errors.Is(err, c.Err) || Code(err) != c.Name {
+			t.Errorf("%s: became %v (%s)", c.Name, err, Code(err))
 		}
 	}
 	w := toWire(&InvalidError{Field: "address", Why: "is empty"})

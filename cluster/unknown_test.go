@@ -19,12 +19,25 @@ import (
 func TestUnknownWinsBetweenNodes(t *testing.T) {
 	refusals := []error{&InvalidError{Field: "id"}}
 	for _, c := range codes {
-		refusals = append(refusals, c.err)
+		refusals = append(refusals, c.Err)
 	}
 	for _, refusal := range refusals {
 		require.Equal(t, "outcome_unknown", toWire(errors.Join(refusal, raftstore.ErrOutcomeUnknown)).Code,
 			"with %q", refusal)
 	}
+}
+
+// Nodes of different versions work together, so neither the names nor their precedence may change.
+func TestTheNamesOfErrorsStay(t *testing.T) {
+	var names []string
+	for _, c := range codes {
+		names = append(names, c.Name)
+	}
+	require.Equal(t, []string{
+		"outcome_unknown", "wrong_cluster", "removed", "not_leader", "not_member", "no_leader", "shutting_down",
+		"overloaded", "disk_full", "member_not_found", "last_voter", "would_lose_quorum", "not_voter",
+		"transfer_failed", "address_in_use", "member_exists", "not_admitted", "not_formed", "not_ready",
+	}, names)
 }
 
 // leads is the store of a leader.

@@ -3,6 +3,7 @@ package raftstore
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/hashicorp/raft"
 
@@ -44,6 +45,13 @@ var (
 	// ErrBadConfig: a field of Config cannot be honoured.
 	ErrBadConfig = datadir.ErrBadConfig
 )
+
+// ErrorCode is an error with the name that it has between nodes.
+type ErrorCode = status.Code
+
+// ErrorCodes returns the errors that keep their meaning between nodes. An error that wraps several
+// has the name of the first. ErrOutcomeUnknown is the first, and ErrNotReady the last.
+func ErrorCodes() []ErrorCode { return slices.Clone(status.Codes) }
 
 // NotApplied reports whether err says that the command was not applied and
 // never will be, so that repeating it is safe.

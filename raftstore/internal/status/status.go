@@ -5,6 +5,7 @@ package status
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/neogan74/konsul/internal/peer"
 	"github.com/neogan74/konsul/raftstore/datadir"
@@ -22,22 +23,27 @@ var (
 	ErrNotMember      = errors.New("node is not a member of the cluster")
 )
 
-// codes are the errors that keep their meaning between nodes. Codes are part of the protocol:
-// never change or reuse one. The first match wins, so an unknown outcome comes before all refusals.
-var codes = []struct {
-	code uint16
-	err  error
-}{
-	{peer.CodeUser + 6, ErrOutcomeUnknown},
-	{peer.CodeUser + 0, ErrNoLeader},
-	{peer.CodeUser + 1, ErrNotLeader},
-	{peer.CodeUser + 2, ErrNotReady},
-	{peer.CodeUser + 3, ErrOverloaded},
-	{peer.CodeUser + 4, ErrShuttingDown},
-	{peer.CodeUser + 5, datadir.ErrDiskFull},
-	{peer.CodeUser + 7, datadir.ErrWrongCluster},
-	{peer.CodeUser + 8, ErrRemoved},
-	{peer.CodeUser + 9, ErrNotMember},
+// Code identifies an error between nodes. Names and numbers are part of the protocol: never change
+// or reuse one.
+type Code struct {
+	Name   string // for package cluster
+	Err    error
+	number uint16 // for Encode
+}
+
+// Codes are the errors that keep their meaning between nodes. An error that wraps several has the
+// name of the first, so an unknown outcome comes before all refusals, and the vaguest is last.
+var Codes = []Code{
+	{"outcome_unknown", ErrOutcomeUnknown, peer.CodeUser + 6},
+	{"wrong_cluster", datadir.ErrWrongCluster, peer.CodeUser + 7},
+	{"removed", ErrRemoved, peer.CodeUser + 8},
+	{"not_leader", ErrNotLeader, peer.CodeUser + 1},
+	{"not_member", ErrNotMember, peer.CodeUser + 9},
+	{"no_leader", ErrNoLeader, peer.CodeUser + 0},
+	{"shutting_down", ErrShuttingDown, peer.CodeUser + 4},
+	{"overloaded", ErrOverloaded, peer.CodeUser + 3},
+	{"disk_full", datadir.ErrDiskFull, peer.CodeUser + 5},
+	{"not_ready", ErrNotReady, peer.CodeUser + 2},
 }
 
 // Unknown returns ErrOutcomeUnknown with the text of cause. It does not wrap cause, which may be
@@ -79,22 +85,30 @@ func NotApplied(err error) bool {
 	if errors.Is(err, ErrOutcomeUnknown) {
 		return false
 	}
-	for _, c := range codes {
-		if errors.Is(err, c.err) {
+	for _, c := range Codes {
+		if errors.Is(err, c.Err) {
 			return true
 		}
 	}
 	return false
 }
 
-// Encode gives an error of this package its code; any other error is returned as it is.
+// Encode gives an error of this package its number; any other error is returned as it is. An error
+// that wraps several gets the number of an unknown outcome, or else the lowest.
 func Encode(err error) error {
-	for _, c := range codes {
-		if errors.Is(err, c.err) {
-			return &peer.Error{Code: c.code, Text: err.Error()}
+	var matches []uint16
+	for _, c := range Codes {
+		if errors.Is(err, c.Err) {
+			matches = append(matches, c.number)
+			if errors.Is(c.Err, ErrOutcomeUnknown) {
+				break
+			}
 		}
 	}
-	return err
+	if len(matches) == 0 {
+		return err
+	}
+	return &peer.Error{Code: slices.Min(matches), Text: err.Error()}
 }
 
 // Decode is DecodeFrom for an error of the leader.
@@ -104,9 +118,9 @@ func Decode(e *peer.Error) error { return DecodeFrom("leader", e) }
 // without a known code is ErrOutcomeUnknown.
 func DecodeFrom(node string, e *peer.Error) error {
 	text := node + ": " + e.Text
-	for _, c := range codes {
-		if e.Code == c.code {
-			return &remoteError{is: c.err, text: text}
+	for _, c := range Codes {
+		if e.Code == c.number {
+			return &remoteError{is: c.Err, text: text}
 		}
 	}
 	switch e.Code {
