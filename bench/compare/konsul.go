@@ -27,8 +27,6 @@ type konsul struct {
 	kind      string // a key of konsuls
 	// management is the token for profiles.
 	management string
-	// unbatched is set for an old build whose POST /bulk is missing, or takes only JSON.
-	unbatched bool
 	// padding follows keyPrefix in the keys.
 	padding string
 }
@@ -117,11 +115,6 @@ func startKonsul(ctx context.Context, cfg *config, dir, kind string, secure bool
 		k.stop()
 		return nil, fmt.Errorf("starting %s: %w", k.name(), err)
 	}
-	if konsuls[kind].before {
-		var document struct{ Info struct{ Description string } }
-		err := k.request(ctx, http.MethodGet, k.leader+"/openapi.json", nil, &document)
-		k.unbatched = err != nil || !strings.Contains(document.Info.Description, "application/protobuf")
-	}
 	return k, nil
 }
 
@@ -209,7 +202,7 @@ func (k *konsul) version() string { return k.about }
 
 func (k *konsul) connect(addresses []string, options clientOptions) (Target, error) {
 	c, err := client.New(client.Config{Addresses: addresses, TLS: k.tls, Token: k.token,
-		DisableBatching: k.unbatched, AutoIdempotency: options.idempotent})
+		AutoIdempotency: options.idempotent})
 	if err != nil {
 		return nil, err
 	}
@@ -281,11 +274,8 @@ func (t konsulTarget) HoldLock(ctx context.Context, key string, ttl time.Duratio
 
 // load describes how the operations are sent.
 func (k *konsul) load() string {
-	switch {
-	case konsuls[k.kind].single:
+	if konsuls[k.kind].single {
 		return singleRequests
-	case k.unbatched:
-		return sharedClient + ", without batching"
 	}
 	return sharedClient
 }
