@@ -6,7 +6,6 @@ import (
 	"crypto/rand"
 	"fmt"
 	mathrand "math/rand/v2"
-	"os"
 	"path/filepath"
 	"slices"
 	"testing"
@@ -23,7 +22,7 @@ import (
 // snapshot. Old versions can cause the warning about the disk, which must end without an operator.
 func BenchmarkTheSizingRule(b *testing.B) {
 	b.Run("random", func(b *testing.B) { writeOnASizedDisk(b, 6, func(value []byte) { rand.Read(value) }) })
-	b.Run("text", func(b *testing.B) { writeOnASizedDisk(b, 5, textSource(b)) })
+	b.Run("text", func(b *testing.B) { writeOnASizedDisk(b, 5, textSource()) })
 }
 
 // writeOnASizedDisk uses a disk of 1 GiB plus a multiple of the data. fill provides the next value.
@@ -75,16 +74,21 @@ func newSizingBatch(number int, fill func(value []byte)) map[string][]byte {
 	return batch
 }
 
-// textSource returns a function that fills a value with a random part of Konsul's documents.
-func textSource(b *testing.B) func(value []byte) {
-	b.Helper()
-	paths, err := filepath.Glob("../../docs/*/*.md")
-	must(b, err)
+// textSource returns a function that fills a value with a random part of a generated text. As in
+// prose, a few of its words are frequent and most are rare, so it compresses about as well.
+func textSource() func(value []byte) {
+	const letters = "eeeetttaaooiinnsshrrdlcumwfgypb"
+	random := mathrand.New(mathrand.NewPCG(1, 2))
+	words := make([][]byte, 3000)
+	for i := range words {
+		for range 3 + random.IntN(7) {
+			words[i] = append(words[i], letters[random.IntN(len(letters))])
+		}
+	}
+	rank := mathrand.NewZipf(random, 1.05, 3, uint64(len(words)-1))
 	var text []byte
-	for _, path := range paths {
-		content, err := os.ReadFile(path)
-		must(b, err)
-		text = append(text, content...)
+	for len(text) < 1<<20 {
+		text = append(append(text, words[rank.Uint64()]...), ' ')
 	}
 	return func(value []byte) { copy(value, text[mathrand.IntN(len(text)-len(value)):]) }
 }
