@@ -32,7 +32,7 @@ require (
 	github.com/klauspost/compress v1.21.1
 	github.com/mattn/go-isatty v0.0.24
 	github.com/miekg/dns v1.1.76
-	github.com/planetscale/vtprotobuf v0.6.0
+	github.com/planetscale/vtprotobuf v0.6.2
 	github.com/prometheus/client_golang v1.25.0
 	github.com/prometheus/client_model v0.6.3
 	github.com/spf13/cobra v1.10.2
