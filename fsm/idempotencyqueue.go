@@ -140,6 +140,45 @@ func expireResults(tx *entryTx, due mvcc.Due, now int64) (cost int, err error) {
 	return cost, setRecord(tx, keys.IdempotencyWindowKey(), window)
 }
 
+// enqueueResult stores a result and its entry in the queue. The caller stores the window.
+func enqueueResult(
+	tx *entryTx, window *record.IdempotencyWindow, result *record.Idempotency, queued *record.IdempotencyQueue,
+) error {
+	if err := setRecord(tx, keys.IdempotencyKey(queued.Key), result); err != nil {
+		return err
+	}
+	if err := setRecord(tx, keys.IdempotencyQueueKey(window.First+window.Count), queued); err != nil {
+		return err
+	}
+	window.Count++
+	window.Bytes += queued.Bytes
+	return nil
+}
+
+func readWindow(tx *entryTx) (*record.IdempotencyWindow, error) {
+	window := new(record.IdempotencyWindow)
+	_, err := tx.read(keys.IdempotencyWindowKey(), window)
+	return window, err
+}
+
+func readOldest(tx *entryTx, window *record.IdempotencyWindow) (*record.IdempotencyQueue, error) {
+	oldest := new(record.IdempotencyQueue)
+	found, err := tx.read(keys.IdempotencyQueueKey(window.First), oldest)
+	if err == nil && !found {
+		err = fmt.Errorf("idempotency queue: sequence number %d is missing", window.First)
+	}
+	return oldest, err
+}
+
+func forgetOldest(tx *entryTx, window *record.IdempotencyWindow, oldest *record.IdempotencyQueue) error {
+	tx.Delete(keys.IdempotencyQueueKey(window.First))
+	tx.Delete(keys.IdempotencyKey(oldest.Key))
+	window.First++
+	window.Count--
+	window.Bytes -= oldest.Bytes
+	return returnShare(tx, oldest)
+}
+
 // returnShare subtracts a removed result from its client's share.
 func returnShare(tx *entryTx, oldest *record.IdempotencyQueue) error {
 	stored := keys.IdempotencyShareKey(oldest.Client)
