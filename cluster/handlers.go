@@ -24,13 +24,18 @@ func (m *Manager) register(s *peer.Server) {
 	}))
 	checked := peer.Small(longestCall)
 	checked.Unguarded = true // ofMembers checks the caller
-	s.Handle(methodJoin, checked, m.ofMembers(handler(leading(m, m.leader.join)), m.joinOfNonMember))
-	s.Handle(methodLeave, checked, m.ofMembers(handler(leading(m, m.leader.leave)), m.refuse))
-	s.Handle(methodTransfer, checked, m.ofMembers(handler(leading(m, m.leader.transfer)), m.refuse))
 	slow := checked
 	slow.Time = longestSnapshot
-	s.Handle(methodSnapshot, slow, m.ofMembers(handler(leading(m, m.leader.snapshot)), m.refuse))
+	s.Handle(methodJoin, checked, m.ofMembers(leaderHandler(m, m.leader.join), m.joinOfNonMember))
+	s.Handle(methodLeave, checked, m.ofMembers(leaderHandler(m, m.leader.leave), m.refuse))
+	s.Handle(methodTransfer, checked, m.ofMembers(leaderHandler(m, m.leader.transfer), m.refuse))
+	s.Handle(methodSnapshot, slow, m.ofMembers(leaderHandler(m, m.leader.snapshot), m.refuse))
 	s.Handle(methodRemoved, checked, m.ofMembers(handler(m.removedHere), m.refuse))
+}
+
+// leaderHandler makes a peer handler of an operation that only the leader runs.
+func leaderHandler[Req, Resp any](m *Manager, fn func(context.Context, Req) (Resp, error)) peer.Handler {
+	return handler(leading(m, fn))
 }
 
 // ofMembers serves requests of members with one handler, and requests of other nodes with another
@@ -67,7 +72,7 @@ func (m *Manager) joinOfNonMember(ctx context.Context, from string, body []byte)
 	if err == nil && (req.NodeID != from || req.Incarnation == "") {
 		return m.refuse(ctx, from, body)
 	}
-	return handler(leading(m, m.leader.join))(ctx, from, body)
+	return leaderHandler(m, m.leader.join)(ctx, from, body)
 }
 
 // registerForming registers the methods that nodes call before they share a cluster. A node may
@@ -75,22 +80,18 @@ func (m *Manager) joinOfNonMember(ctx context.Context, from string, body []byte)
 func (m *Manager) registerForming(s *peer.Server) {
 	vote := forItself(m.bootstrapper.agree, func(r BootstrapRequest) string { return r.From })
 	status := handler(func(context.Context, none) (Status, error) { return m.ownStatus(), nil })
-	enter := forItself(byNode(m.join), func(r JoinRequest) string { return r.NodeID })
+	enter := forItself(m.joinByNode, func(r JoinRequest) string { return r.NodeID })
 	s.HandleForming(methodVote, peer.Small(longestCall), vote)
 	s.HandleForming(methodStatus, peer.Small(longestCall), status)
 	s.HandleForming(methodEnter, peer.Small(longestCall), enter)
 }
 
-// byNode refuses a join without a directory id, which would count as the request of an operator.
-func byNode(
-	join func(context.Context, JoinRequest) (JoinResponse, error),
-) func(context.Context, JoinRequest) (JoinResponse, error) {
-	return func(ctx context.Context, req JoinRequest) (JoinResponse, error) {
-		if req.Incarnation == "" {
-			return JoinResponse{}, &InvalidError{Field: "incarnation", Why: "is empty"}
-		}
-		return join(ctx, req)
+// joinByNode refuses a join without a directory id, which would count as an operator's request.
+func (m *Manager) joinByNode(ctx context.Context, req JoinRequest) (JoinResponse, error) {
+	if req.Incarnation == "" {
+		return JoinResponse{}, &InvalidError{Field: "incarnation", Why: "is empty"}
 	}
+	return m.join(ctx, req)
 }
 
 // forItself makes a peer handler that refuses requests in the name of other nodes.

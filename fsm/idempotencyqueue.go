@@ -16,6 +16,10 @@ import (
 // the results of one client may take as many bytes as are still free. So one client alone gets half
 // of the window, two get a third each, and there is always space for another client.
 //
+// The window is the total of all results, a share is the total of one client, and the queue orders
+// the results by age. Suppose that the window may have 90 bytes, and that client A has 40 and B 10.
+// Then 40 are free, so a new key of A is refused, and one of B is accepted.
+//
 //	sys:idem-share:<client>   the size of one client's results
 //	sys:due:<time>sys:idem-window   when a tick removes the oldest results
 

@@ -79,7 +79,13 @@ type proposalQueue struct {
 	inFlight  load             // of all these batches
 	paused    bool             // nothing goes to raft, see pause
 	lastIndex uint64           // the newest batch ends at this index, or after it if ownEntries come between
-	late      *time.Timer      // ends the wait for more proposals, or for the turn of the next batch
+	// late calls sendLocked when no proposal and no completed batch would. It is set in three ways:
+	//   - next: nothing is in flight, and coalescer expects more proposals. Of 10 clients that have
+	//     just got their results, 7 may have written again. The timer ends the wait for the other 3.
+	//   - mayFollowLocked: batches overlap, and window says that it is too early for the next one.
+	//   - synced: the next batch waited only for the sync. The timer fires at once, and takes mu on
+	//     its own goroutine.
+	late *time.Timer
 	// unsynced is set from the newest batch until this node's next sync ends. awaitsSync is set
 	// while only that keeps the next batch from following.
 	unsynced, awaitsSync atomic.Bool

@@ -116,18 +116,8 @@ var statuses = []struct {
 	{"maintenance", http.StatusServiceUnavailable},
 }
 
+// agentHealthByID is GET /v1/agent/health/service/id/{service}.
 func (c *call) agentHealthByID() error {
-	return c.agentHealth("service", func(v *catalogView, id string) iter.Seq[registrystate.Instance] {
-		return slices.Values([]registrystate.Instance{v.LocalInstance(c.agent(), id)})
-	})
-}
-
-func (c *call) agentHealthByName() error { return c.agentHealth("name", (*catalogView).Instances) }
-
-// agentHealth is GET /v1/agent/health/service/id/{service} and
-// /v1/agent/health/service/name/{name}. find returns the candidates for the parameter.
-func (c *call) agentHealth(param string, find func(*catalogView, string) iter.Seq[registrystate.Instance]) error {
-	wanted := c.Param(param)
 	v, err := c.catalog()
 	if err != nil {
 		return err
@@ -135,41 +125,60 @@ func (c *call) agentHealth(param string, find func(*catalogView, string) iter.Se
 	defer v.Close()
 	v.ShowAgent(c.agent())
 	self := v.Node(c.agent())
-	found := false
-	worst := 0
-	local := seq.Where(find(v, wanted), func(in registrystate.Instance) bool {
-		return keys.SameName(in.GetNode(), self.Id)
-	})
-	for in := range local { // the status of the response precedes its body
-		found = true
-		worst = max(worst, severity(in, v.inheritedChecks(self, in)))
-	}
-	code := statuses[worst].code
-	status := statuses[worst].name
-	one := param == "service"
-	if !found {
-		code = http.StatusNotFound
-		status = "critical"
-	}
+	in := v.LocalInstance(c.agent(), c.Param("service"))
+	status, code := v.worstStatus(self, instancesOf(self, slices.Values([]registrystate.Instance{in})))
 	switch {
 	case c.query.Get("format") == "text":
 		return c.Send(code, api.ContentType{"text/plain"}, []byte(status))
-	case !found && one:
+	case code == http.StatusNotFound:
 		return c.replyWith(code, nil)
+	}
+	c.Out = c.indented(v.appendHealth(nil, self, in))
+	return c.Send(code, api.JSON, c.Out)
+}
+
+// agentHealthByName is GET /v1/agent/health/service/name/{name}.
+func (c *call) agentHealthByName() error {
+	v, err := c.catalog()
+	if err != nil {
+		return err
+	}
+	defer v.Close()
+	v.ShowAgent(c.agent())
+	self := v.Node(c.agent())
+	local := instancesOf(self, v.Instances(c.Param("name")))
+	status, code := v.worstStatus(self, local) // the status of the response precedes its body
+	if c.query.Get("format") == "text" {
+		return c.Send(code, api.ContentType{"text/plain"}, []byte(status))
 	}
 	l := c.list()
 	l.status = code
 	for in := range local {
 		l.element = v.appendHealth(l.element[:0], self, in)
-		if one {
-			c.Out = c.indented(l.element)
-			return c.Send(code, api.JSON, c.Out)
-		}
 		if err := l.add(l.element); err != nil {
 			return err
 		}
 	}
 	return l.end()
+}
+
+// instancesOf returns the candidates that are on a node.
+func instancesOf(n *record.Node, candidates iter.Seq[registrystate.Instance]) iter.Seq[registrystate.Instance] {
+	return seq.Where(candidates, func(in registrystate.Instance) bool { return keys.SameName(in.GetNode(), n.Id) })
+}
+
+// worstStatus returns the worst status of the agent's instances, and the status code of the
+// response: 404 if there is no instance.
+func (v *catalogView) worstStatus(self *record.Node, local iter.Seq[registrystate.Instance]) (name string, code int) {
+	found, worst := false, 0
+	for in := range local {
+		found = true
+		worst = max(worst, severity(in, v.inheritedChecks(self, in)))
+	}
+	if !found {
+		return "critical", http.StatusNotFound
+	}
+	return statuses[worst].name, statuses[worst].code
 }
 
 // appendHealth appends a service of the agent as /v1/agent/health has it.

@@ -11,6 +11,10 @@ import (
 
 // An increment has the records that were written since an index, and the deletions. Badger knows
 // the recent deletions, and the history those of users' keys. See "Increments" in DESIGN.md.
+//
+// snapshot.go chooses the source. Take an increment from index 100 to 200. If Badger still has all
+// versions after 100, pinChanges keeps them, and they are the increment. If it may have discarded
+// some, or a prefix was deleted at 150, writeFromHistory asks the history which keys have changed.
 
 // OldestSince returns the lowest index that an increment can start from.
 func (db *DB) OldestSince() uint64 {

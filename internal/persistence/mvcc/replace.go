@@ -47,10 +47,14 @@ func (db *DB) switchTo(ctx context.Context, draft *store.Draft, h snapshot.Heade
 	return nil
 }
 
-// prepareSwitch returns the function that shows a new directory to readers.
+// prepareSwitch reads what the switch to a new directory needs, while it can still be refused. The
+// store calls switched once the switch is durable. It shows the directory to readers.
 func (db *DB) prepareSwitch(dir *store.Dir) (switched func(), err error) {
 	eng := newEngineDir(dir, db.opts.History)
 	start, dropped, err := db.historyStart(eng)
+	if err != nil {
+		return nil, err
+	}
 	return func() {
 		db.history.Replaced(start, eng.Published())
 		db.history.DropPrefixes(dropped)
@@ -58,5 +62,5 @@ func (db *DB) prepareSwitch(dir *store.Dir) (switched func(), err error) {
 		db.watermark.replayFrom = 0 // it belongs to the old directory
 		db.watermark.skipDelay(db.sample())
 		db.waiters.wake(eng.Published())
-	}, err
+	}, nil
 }
