@@ -3,6 +3,7 @@
 package cluster
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -10,6 +11,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
@@ -98,13 +101,14 @@ func putMany(t *testing.T, c *harness.Cluster, down *harness.Node, n int) {
 // snapshotNow requests a snapshot on the leader.
 func snapshotNow(t *testing.T, n *harness.Node) {
 	t.Helper()
-	a, err := n.Post(testkit.Context(t), "/cluster/snapshot", struct{}{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := a.Want(200); err != nil {
-		t.Fatal(err)
-	}
+	_, err := harness.AcrossElections(func(ctx context.Context) (struct{}, error) {
+		a, err := n.Post(ctx, "/cluster/snapshot", struct{}{})
+		if err == nil {
+			err = a.Want(200)
+		}
+		return struct{}{}, err
+	})
+	require.NoError(t, err)
 }
 
 // snapshots returns the number of finished Raft snapshots on a node's disk.
