@@ -75,4 +75,4 @@ release:
   prerelease: auto
   header: |
     [Release notes](https://github.com/neogan74/konsul/blob/{{ .Tag }}/CHANGELOG.md) ·
-    [Installation](https://github.com/neogan74/konsul/blob/{{ .Tag }}/docs/guides/install.md)
+    [Installation](https://github.com/neogan74/konsul/blob/{{ .Tag }}/docs/install.md)

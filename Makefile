@@ -59,7 +59,7 @@ lint: ## formatting, vet, the rules for imports and for style
 	go -C tools run ./style ..
 	! gofmt -l . | grep .
 
-generate: ## the .pb.go files and docs/reference/cli.md; needs protoc
+generate: ## the .pb.go files and docs/cli.md; needs protoc
 	go build -o bin/ tool
 	protoc --plugin=bin/protoc-gen-go --go_out=paths=source_relative:. $$(find client fsm internal -name '*.proto')
 	protoc --plugin=bin/protoc-gen-go-vtproto --go-vtproto_out=paths=source_relative,features=marshal+unmarshal+size:. \

@@ -1,7 +1,7 @@
 # Three symmetric nodes: `docker compose up --build -d` (or `make up`, which knows docker-compose, too), then http://127.0.0.1:8501 (or 8502, 8503).
 # DNS is on the ports 8601 to 8603: `dig @127.0.0.1 -p 8601 web.service.consul`.
 # The nodes differ in nothing but their own names. Any of them can be stopped, and comes back by itself.
-# docs/guides/compose.md adds tokens, encryption and backups to a bucket.
+# docs/compose.md adds tokens, encryption and backups to a bucket.
 x-image: &image
   image: konsul:local
   build:
@@ -21,7 +21,7 @@ x-image: &image
 x-node: &node
   <<: *image
   restart: unless-stopped
-  # SIGTERM transfers leadership first; see docs/guides/restart.md.
+  # SIGTERM transfers leadership first; see docs/members.md#stop-a-node.
   stop_grace_period: 30s
   networks:
     default: {aliases: [konsul-nodes]}

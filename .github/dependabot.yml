@@ -5,6 +5,10 @@ updates:
     schedule: {interval: weekly}
     groups:
       modules: {patterns: ["*"]}
+    # raft-wal does not compile with newer versions; see docs/dependencies.md.
+    ignore:
+      - dependency-name: github.com/hashicorp/raft
+      - dependency-name: github.com/hashicorp/go-metrics
   - package-ecosystem: github-actions
     directories: [/]
     schedule: {interval: weekly}

@@ -40,7 +40,7 @@ func (r *Request) FailureOf(err error) Failure {
 // statusClientGone is counted for a request whose client has disconnected. The number is nginx's.
 const statusClientGone = 499
 
-// Statuses has the status of each code of docs/reference/http-*.md. It must not be changed.
+// Statuses has the status of each code of docs/http-*.md. It must not be changed.
 var Statuses = func() map[string]int {
 	byCode := map[string]int{}
 	for status, codes := range map[int]string{

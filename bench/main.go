@@ -1,5 +1,5 @@
 // Command bench measures Konsul, or compares two builds of it. The same command with a client for
-// etcd is in the module bench/etcdload; `make bench` runs that one. See README.md.
+// etcd is in the module bench/etcdload; `make bench` runs that one. See docs/performance.md.
 package main
 
 import (

@@ -13,7 +13,7 @@
 // Create one client and share it between goroutines. It moves to another node when one fails.
 //
 // This is the reference. For complete programs, begin with the guide:
-// https://github.com/neogan74/konsul/blob/main/docs/guides/go.md
+// https://github.com/neogan74/konsul/blob/main/docs/go.md
 //
 // # Keys and values
 //

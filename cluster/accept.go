@@ -12,8 +12,8 @@ func (m *Manager) Bootstrap(ctx context.Context, req BootstrapRequest) (Bootstra
 	if m.cfg.requiresTLS() {
 		return BootstrapResponse{}, &InvalidError{
 			Field: "from",
-			Why: "is not authenticated: " +
-				"nodes with TLS form a cluster over their Raft port, see " + repository.URL + "docs/guides/node-tls.md",
+			Why: "is not authenticated: nodes with TLS form a cluster over their Raft port, see " +
+				repository.URL + "docs/tls.md#tls-between-nodes",
 		}
 	}
 	return m.bootstrapper.agree(ctx, req)

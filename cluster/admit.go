@@ -35,7 +35,7 @@ func (m *Manager) Join(ctx context.Context, req JoinRequest) (JoinResponse, erro
 			Field: "incarnation",
 			Why: "is not authenticated: the nodes of this cluster use TLS and join over their Raft port; " +
 				"give the node tls.cluster_key_file or a certificate, see " +
-				repository.URL + "docs/guides/node-tls.md",
+				repository.URL + "docs/tls.md#tls-between-nodes",
 		}
 	}
 	return m.join(ctx, req)

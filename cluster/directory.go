@@ -55,7 +55,7 @@ func (t *memberTable) explainNoLeader(req JoinRequest, err error) error {
 	self, _ := find(t.store.Servers(), req.NodeID, "")
 	if refused := t.checkDirectory(req, self, records[req.NodeID]); refused != nil {
 		return fmt.Errorf("%w (there is no leader now; "+
-			"if the majority has lost its data, see "+repository.URL+"docs/guides/lost-majority.md)", refused)
+			"if the majority has lost its data, see "+repository.URL+"docs/repair.md#lost-majority)", refused)
 	}
 	return err
 }

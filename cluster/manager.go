@@ -1,5 +1,5 @@
 // Package cluster manages the membership of a cluster: forming it, joining and leaving, votes and
-// addresses. Reads and writes of data do not pass through it. See DESIGN.md.
+// addresses. Reads and writes of data do not pass through it. See cluster/DESIGN.md.
 //
 // This package is not meant for other modules: its API may change in any release.
 package cluster

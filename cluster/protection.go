@@ -11,7 +11,7 @@ import (
 )
 
 // Every member has all data, and serves all requests, so one node with less protection exposes it.
-// See DESIGN.md, "No new member weakens the cluster".
+// See cluster/DESIGN.md, "No new member weakens the cluster".
 
 // protectionField is the Field of the InvalidError that refuses such a node.
 const protectionField = "protection"

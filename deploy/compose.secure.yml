@@ -1,5 +1,5 @@
 # Adds tokens, encryption at rest and continuous backup to docker-compose.yml.
-# docs/guides/compose.md has the commands that make the files in ./secrets.
+# docs/compose.md has the commands that make the files in ./secrets.
 x-node: &node
   # Compose mounts a secret with the owner and the mode that it has on the host.
   group_add: ["${SECRETS_GROUP:?set it to the group of the files in ./secrets}"]

@@ -153,7 +153,7 @@ log:
   format: text                       # [KONSUL_LOG_FORMAT] text or json
 
 # How programs written for Consul see this node:
-# https://github.com/neogan74/konsul/blob/main/docs/reference/consul.md
+# https://github.com/neogan74/konsul/blob/main/docs/consul.md
 datacenter: dc1                      # [KONSUL_DATACENTER] the same on all nodes
 node:
   name: ""                           # [KONSUL_NODE_NAME] empty: the host's name

@@ -9,7 +9,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: The Konsul cluster has no leader; writes and linearizable reads fail.
-          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulnoleader
+          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/monitoring.md#konsulnoleader
 
       - alert: KonsulMajorityDown
         expr: sum by (job) (up{job="konsul"}) <= count by (job) (up{job="konsul"}) / 2
@@ -17,14 +17,14 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Only {{ $value }} nodes of the Konsul cluster respond, which is not a majority.
-          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulmajoritydown
+          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/monitoring.md#konsulmajoritydown
 
       - alert: KonsulNodeDiverged
         expr: konsul_raft_diverged == 1
         labels: {severity: critical}
         annotations:
           summary: "The data of {{ $labels.instance }} differs from the majority's; the node serves no requests."
-          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulnodediverged
+          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/monitoring.md#konsulnodediverged
 
       - alert: KonsulDataMismatch
         expr: konsul_raft_data_mismatch == 1
@@ -32,7 +32,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The data of {{ $labels.instance }} differs from another member's, and no majority agrees."
-          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsuldatamismatch
+          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/monitoring.md#konsuldatamismatch
 
       - alert: KonsulComparisonOverdue
         expr: time() - konsul_raft_comparison_last_success_timestamp_seconds > 6 * 3600
@@ -40,7 +40,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The state of {{ $labels.instance }} has not been compared with the majority's for hours."
-          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulcomparisonoverdue
+          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/monitoring.md#konsulcomparisonoverdue
 
       - alert: KonsulNotWatched
         expr: absent(up{job="konsul"})
@@ -48,7 +48,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Prometheus has no Konsul node to scrape; none of these alerts can fire.
-          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulnotwatched
+          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/monitoring.md#konsulnotwatched
 
       - alert: KonsulNodeDown
         expr: up{job="konsul"} == 0
@@ -56,7 +56,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} does not respond; the cluster tolerates fewer further failures."
-          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulnodedown
+          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/monitoring.md#konsulnodedown
 
       - alert: KonsulFailureToleranceReduced
         # One alert for each voter, so that the restarts of several nodes do not add up. Its value is
@@ -69,7 +69,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Voter {{ $labels.voter }} is unavailable; {{ $value }} more voters may fail."
-          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulfailuretolerancereduced
+          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/monitoring.md#konsulfailuretolerancereduced
 
       - alert: KonsulDiskAlmostFull
         # A node wants twice its data and twice min_free_space, so its next snapshot still fits.
@@ -78,7 +78,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has {{ $value | humanize1024 }}B of disk left, which is too little for its data."
-          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsuldiskalmostfull
+          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/monitoring.md#konsuldiskalmostfull
 
       - alert: KonsulRegistryAlmostFull
         expr: max by (job) (konsul_registry_bytes / konsul_registry_quota_bytes) > 0.85
@@ -86,7 +86,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The registry takes {{ $value | humanizePercentage }} of its quota; above 100% only small services may grow."
-          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulregistryalmostfull
+          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/monitoring.md#konsulregistryalmostfull
 
       - alert: KonsulHistoryShortened
         # The reach alone is also short in a young cluster, and after a restore.
@@ -95,7 +95,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} can undo quiet changes for only {{ $value | humanizeDuration }}, which is less than the retention."
-          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulhistoryshortened
+          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/monitoring.md#konsulhistoryshortened
 
       - alert: KonsulServicesDown
         # The leader's count, because a node that is cut off has an old one. Without a leader the
@@ -105,7 +105,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Services without a healthy instance: {{ $value }}."
-          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulservicesdown
+          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/monitoring.md#konsulservicesdown
 
       - alert: KonsulNodeBehind
         expr: max by (job) (konsul_raft_commit_index) - on (job) group_right konsul_raft_applied_index > 10000
@@ -113,14 +113,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is {{ $value }} entries behind."
-          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulnodebehind
+          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/monitoring.md#konsulnodebehind
 
       - alert: KonsulLeaderChangesOften
         expr: increase(konsul_raft_leader_changes_total[15m]) > 5
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has seen more than 5 changes of leader in 15 minutes."
-          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulleaderchangesoften
+          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/monitoring.md#konsulleaderchangesoften
 
       - alert: KonsulSlowDisk
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(konsul_raft_log_append_seconds_bucket[5m]))) > 0.1
@@ -128,7 +128,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "One in a hundred log appends on {{ $labels.instance }} takes longer than 100 ms."
-          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulslowdisk
+          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/monitoring.md#konsulslowdisk
 
       - alert: KonsulErrors
         expr: sum by (instance) (rate(konsul_http_request_duration_seconds_count{status=~"5.."}[5m])) > 1
@@ -136,7 +136,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} responds to {{ $value }} requests a second with 5xx."
-          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulerrors
+          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/monitoring.md#konsulerrors
 
       - alert: KonsulOverloaded
         expr: sum by (instance) (rate(konsul_http_request_duration_seconds_count{status="429"}[5m])) > 1
@@ -144,7 +144,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} refuses requests because it is overloaded."
-          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsuloverloaded
+          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/monitoring.md#konsuloverloaded
 
       - alert: KonsulBackupOverdue
         # Only the node that saves the backups reports a time. 0 means that there is no backup yet, and counts as
@@ -156,7 +156,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The newest scheduled backup of the Konsul cluster is overdue, or there is none.
-          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulbackupoverdue
+          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/monitoring.md#konsulbackupoverdue
 
       - alert: KonsulBackupFailing
         # The second condition also holds if no node saves the backups.
@@ -168,7 +168,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The backup destination of the Konsul cluster does not receive new writes.
-          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulbackupfailing
+          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/monitoring.md#konsulbackupfailing
 
       - alert: KonsulBackupRequestFailed
         # The second condition is for the first failure: its series begins at 1, and so has no increase.
@@ -180,7 +180,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has responded to a request for a backup with {{ $labels.status }}."
-          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulbackuprequestfailed
+          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/monitoring.md#konsulbackuprequestfailed
 
       - alert: KonsulBackupDamaged
         # The second condition is for a node that finds the damage at its start, before the first scrape.
@@ -190,7 +190,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has found a chain of backups that cannot be restored, and begins a new one."
-          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulbackupdamaged
+          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/monitoring.md#konsulbackupdamaged
 
       - alert: KonsulClockWrong
         expr: abs(konsul_clock_timestamp_seconds - timestamp(konsul_clock_timestamp_seconds)) > 3
@@ -198,7 +198,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The clock of {{ $labels.instance }} differs from that of Prometheus by {{ $value | humanizeDuration }}."
-          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulclockwrong
+          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/monitoring.md#konsulclockwrong
 
       - alert: KonsulCertificateExpires
         expr: konsul_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400
@@ -206,4 +206,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A certificate ({{ $labels.use }}) of {{ $labels.instance }} expires within 14 days, or has expired."
-          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulcertificateexpires
+          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/monitoring.md#konsulcertificateexpires

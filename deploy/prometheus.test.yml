@@ -29,12 +29,12 @@ tests:
         alertname: KonsulNoLeader
         exp_alerts: [{exp_labels: {severity: critical, job: konsul}, exp_annotations: &noLeader {
           summary: The Konsul cluster has no leader; writes and linearizable reads fail.,
-          runbook_url: 'https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulnoleader'}}]
+          runbook_url: 'https://github.com/neogan74/konsul/blob/main/docs/monitoring.md#konsulnoleader'}}]
       - eval_time: 3m
         alertname: KonsulMajorityDown
         exp_alerts: [{exp_labels: {severity: critical, job: konsul}, exp_annotations: {
           summary: 'Only 0 nodes of the Konsul cluster respond, which is not a majority.',
-          runbook_url: 'https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulmajoritydown'}}]
+          runbook_url: 'https://github.com/neogan74/konsul/blob/main/docs/monitoring.md#konsulmajoritydown'}}]
 
   - name: the nodes respond, but none leads
     interval: 10s
@@ -63,7 +63,7 @@ tests:
         alertname: KonsulFailureToleranceReduced
         exp_alerts: [{exp_labels: {severity: warning, job: konsul, voter: n5}, exp_annotations: {
           summary: Voter n5 is unavailable; 1 more voters may fail.,
-          runbook_url: 'https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulfailuretolerancereduced'}}]
+          runbook_url: 'https://github.com/neogan74/konsul/blob/main/docs/monitoring.md#konsulfailuretolerancereduced'}}]
 
   - name: one node is down
     interval: 10s
@@ -77,7 +77,7 @@ tests:
         alertname: KonsulNodeDown
         exp_alerts: [{exp_labels: {severity: warning, job: konsul, instance: n3}, exp_annotations: {
           summary: n3 does not respond; the cluster tolerates fewer further failures.,
-          runbook_url: 'https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulnodedown'}}]
+          runbook_url: 'https://github.com/neogan74/konsul/blob/main/docs/monitoring.md#konsulnodedown'}}]
 
   - name: the data of a node differs
     interval: 1m
@@ -91,19 +91,19 @@ tests:
         alertname: KonsulNodeDiverged
         exp_alerts: [{exp_labels: {severity: critical, job: konsul, instance: n1}, exp_annotations: {
           summary: "The data of n1 differs from the majority's; the node serves no requests.",
-          runbook_url: 'https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulnodediverged'}}]
+          runbook_url: 'https://github.com/neogan74/konsul/blob/main/docs/monitoring.md#konsulnodediverged'}}]
       - {eval_time: 30m, alertname: KonsulDataMismatch}
       - eval_time: 450m
         alertname: KonsulDataMismatch
         exp_alerts: [{exp_labels: {severity: critical, job: konsul, instance: n1}, exp_annotations: {
           summary: "The data of n1 differs from another member's, and no majority agrees.",
-          runbook_url: 'https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsuldatamismatch'}}]
+          runbook_url: 'https://github.com/neogan74/konsul/blob/main/docs/monitoring.md#konsuldatamismatch'}}]
       - {eval_time: 30m, alertname: KonsulComparisonOverdue}
       - eval_time: 450m
         alertname: KonsulComparisonOverdue
         exp_alerts: [{exp_labels: {severity: warning, job: konsul, instance: n1}, exp_annotations: {
           summary: "The state of n1 has not been compared with the majority's for hours.",
-          runbook_url: 'https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulcomparisonoverdue'}}]
+          runbook_url: 'https://github.com/neogan74/konsul/blob/main/docs/monitoring.md#konsulcomparisonoverdue'}}]
 
   - name: Prometheus knows no node
     interval: 10s
@@ -113,7 +113,7 @@ tests:
         alertname: KonsulNotWatched
         exp_alerts: [{exp_labels: {severity: critical, job: konsul}, exp_annotations: {
           summary: Prometheus has no Konsul node to scrape; none of these alerts can fire.,
-          runbook_url: 'https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulnotwatched'}}]
+          runbook_url: 'https://github.com/neogan74/konsul/blob/main/docs/monitoring.md#konsulnotwatched'}}]
 
   - name: scheduled backups succeed, on a leader that changes
     interval: 1m
@@ -138,7 +138,7 @@ tests:
         exp_alerts: &refused
           - {exp_labels: {severity: warning, instance: n1, status: "400"}, exp_annotations: {
             summary: n1 has responded to a request for a backup with 400.,
-            runbook_url: 'https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulbackuprequestfailed'}}
+            runbook_url: 'https://github.com/neogan74/konsul/blob/main/docs/monitoring.md#konsulbackuprequestfailed'}}
       - {eval_time: 75m, alertname: KonsulBackupRequestFailed}
       - {eval_time: 195m, alertname: KonsulBackupRequestFailed, exp_alerts: *refused}
 
@@ -157,10 +157,10 @@ tests:
         exp_alerts:
           - {exp_labels: {severity: warning, job: stops}, exp_annotations: {
             summary: The backup destination of the Konsul cluster does not receive new writes.,
-            runbook_url: 'https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulbackupfailing'}}
+            runbook_url: 'https://github.com/neogan74/konsul/blob/main/docs/monitoring.md#konsulbackupfailing'}}
           - {exp_labels: {severity: warning, job: fails}, exp_annotations: {
             summary: The backup destination of the Konsul cluster does not receive new writes.,
-            runbook_url: 'https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulbackupfailing'}}
+            runbook_url: 'https://github.com/neogan74/konsul/blob/main/docs/monitoring.md#konsulbackupfailing'}}
 
   - name: scheduled backups fail after the first
     interval: 1m
@@ -173,7 +173,7 @@ tests:
         alertname: KonsulBackupOverdue
         exp_alerts: [{exp_labels: {severity: warning, job: konsul}, exp_annotations: {
           summary: 'The newest scheduled backup of the Konsul cluster is overdue, or there is none.',
-          runbook_url: 'https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulbackupoverdue'}}]
+          runbook_url: 'https://github.com/neogan74/konsul/blob/main/docs/monitoring.md#konsulbackupoverdue'}}]
 
   - name: a chain is damaged, while one node runs and when another starts
     interval: 1m
@@ -188,10 +188,10 @@ tests:
         exp_alerts:
           - {exp_labels: {severity: warning, job: konsul, instance: n1}, exp_annotations: {
             summary: 'n1 has found a chain of backups that cannot be restored, and begins a new one.',
-            runbook_url: 'https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulbackupdamaged'}}
+            runbook_url: 'https://github.com/neogan74/konsul/blob/main/docs/monitoring.md#konsulbackupdamaged'}}
           - {exp_labels: {severity: warning, job: konsul, instance: n2}, exp_annotations: {
             summary: 'n2 has found a chain of backups that cannot be restored, and begins a new one.',
-            runbook_url: 'https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulbackupdamaged'}}
+            runbook_url: 'https://github.com/neogan74/konsul/blob/main/docs/monitoring.md#konsulbackupdamaged'}}
       - {eval_time: 80m, alertname: KonsulBackupDamaged}
 
   - name: one clock is behind
@@ -204,7 +204,7 @@ tests:
         alertname: KonsulClockWrong
         exp_alerts: [{exp_labels: {severity: warning, job: konsul, instance: n2}, exp_annotations: {
           summary: 'The clock of n2 differs from that of Prometheus by 1m 30s.',
-          runbook_url: 'https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulclockwrong'}}]
+          runbook_url: 'https://github.com/neogan74/konsul/blob/main/docs/monitoring.md#konsulclockwrong'}}]
 
   - name: the certificate for other nodes expires in 13 days, and its authority in 15
     interval: 1m
@@ -216,7 +216,7 @@ tests:
         alertname: KonsulCertificateExpires
         exp_alerts: [{exp_labels: {severity: warning, job: konsul, instance: n1, use: peer}, exp_annotations: {
           summary: 'A certificate (peer) of n1 expires within 14 days, or has expired.',
-          runbook_url: 'https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulcertificateexpires'}}]
+          runbook_url: 'https://github.com/neogan74/konsul/blob/main/docs/monitoring.md#konsulcertificateexpires'}}]
 
   - name: the registry fills up
     interval: 1m
@@ -229,7 +229,7 @@ tests:
         alertname: KonsulRegistryAlmostFull
         exp_alerts: [{exp_labels: {severity: warning, job: konsul}, exp_annotations: {
           summary: 'The registry takes 90% of its quota; above 100% only small services may grow.',
-          runbook_url: 'https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulregistryalmostfull'}}]
+          runbook_url: 'https://github.com/neogan74/konsul/blob/main/docs/monitoring.md#konsulregistryalmostfull'}}]
 
   - name: one node of a young cluster loses quiet changes
     interval: 1m
@@ -244,7 +244,7 @@ tests:
         alertname: KonsulHistoryShortened
         exp_alerts: [{exp_labels: {severity: warning, job: konsul, instance: n1}, exp_annotations: {
           summary: 'n1 can undo quiet changes for only 1h 0m 0s, which is less than the retention.',
-          runbook_url: 'https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulhistoryshortened'}}]
+          runbook_url: 'https://github.com/neogan74/konsul/blob/main/docs/monitoring.md#konsulhistoryshortened'}}]
 
   - name: services fail and recover, with an election, while a follower has an old count
     interval: 1m
@@ -259,7 +259,7 @@ tests:
         alertname: KonsulServicesDown
         exp_alerts: [{exp_labels: {severity: critical, job: konsul}, exp_annotations: {
           summary: 'Services without a healthy instance: 2.',
-          runbook_url: 'https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulservicesdown'}}]
+          runbook_url: 'https://github.com/neogan74/konsul/blob/main/docs/monitoring.md#konsulservicesdown'}}]
       - {eval_time: 11m, alertname: KonsulServicesDown}
 
   - name: the same free space is too little for a node with more data
@@ -276,4 +276,4 @@ tests:
         alertname: KonsulDiskAlmostFull
         exp_alerts: [{exp_labels: {severity: critical, job: konsul, instance: large}, exp_annotations: {
           summary: 'large has 3GiB of disk left, which is too little for its data.',
-          runbook_url: 'https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsuldiskalmostfull'}}]
+          runbook_url: 'https://github.com/neogan74/konsul/blob/main/docs/monitoring.md#konsuldiskalmostfull'}}]

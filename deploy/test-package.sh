@@ -35,7 +35,7 @@ case ${STAGE:-} in
     root=/run/root
     mount -t overlay overlay -o lowerdir=/,upperdir=/run/upper,workdir=/run/work $root
     mkdir $root/konsul-test
-    cp -r "$0" "$(dirname "$0")/../docs/guides" "$1"/{checksums.txt,*.deb,*.tar.gz} $root/konsul-test
+    cp -r "$0" "$(dirname "$0")"/../docs/{install,services}.md "$1"/{checksums.txt,*.deb,*.tar.gz} $root/konsul-test
     # Only the journal and the test start: no service of this machine, and nothing that sets up a kernel.
     rm -rf $root/etc/systemd/system/* $root/usr/lib/systemd/system/*.wants $root/etc/fstab $root/var/log/journal
     cat >$root/etc/systemd/system/test.service <<END
@@ -60,15 +60,15 @@ set -E
 trap '[[ $? == 0 ]] || { tail dpkg.log; journalctl --lines 40; }' EXIT
 config=/etc/konsul/konsul.yaml
 
-# The commands of the guides run on this one machine, as root.
+# The commands of the pages run on this one machine, as root.
 sudo() { "$@"; }
 ssh() { "${@:2}"; }
 nodes=localhost
 
-# follow GUIDE: runs the block of a guide that names this script as its test.
+# follow PAGE: runs the block of a page that names this script as its test.
 follow() {
   local block
-  block=$(sed -n '\|tested-by: deploy/test-package.sh|,/^```$/p' "guides/$1.md" | sed '1,2d;$d')
+  block=$(sed -n '\|tested-by: deploy/test-package.sh|,/^```$/p' "$1.md" | sed '1,2d;$d')
   [[ -n $block ]]
   eval "$block" >/dev/null
 }
@@ -164,7 +164,7 @@ rm -r /etc/konsul/services
 
 echo "the audit log is in the journal"
 eventually logged konsul info '^\{"time".*"color"'
-eval "$(sed -n 's/^\$ \(.*journalctl.*\)/\1/p' guides/secured-cluster.md)"
+eval "$(sed -n 's/^\$ \(.*journalctl.*\)/\1/p' install.md)"
 grep -q '"what":\["color"\],"status":200' audit.log
 fails grep -v '"route":' audit.log
 
@@ -217,7 +217,7 @@ echo "port 53"
 configure 'dns: {addr: "127.0.0.1:53"}'
 fails systemctl restart konsul
 eventually logged konsul err '53.*permission denied.*CAP_NET_BIND_SERVICE'
-follow dns
+follow services
 systemctl restart konsul
 eventually konsul service register web --address 10.0.0.7 --port 80
 [[ $(dig +short @127.0.0.1 web.service.consul) == 10.0.0.7 ]]

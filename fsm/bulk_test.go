@@ -51,7 +51,7 @@ func TestThePartsOfABulkShareTheBoundOnStoredValues(t *testing.T) {
 	require.Equal(t, command.Result_SKIPPED, res.Parts[fit].Code)
 }
 
-// docs/reference/http-api.md states this rate.
+// docs/http-api.md states this rate.
 func TestOneResultForManyPutsRaisesTheRateOfAClient(t *testing.T) {
 	t.Parallel()
 	m := New(t)

@@ -30,7 +30,7 @@ func decoded[M any, P interface {
 }
 
 // handlers lists everything that can be in the log. A new kind of entry gets a file of its own, a
-// line here, and the other changes that DESIGN.md lists.
+// line here, and the other changes that fsm/DESIGN.md lists.
 var handlers = map[command.Type]handler{
 	command.Type_TYPE_TXN:             decoded(applyTxn),
 	command.Type_TYPE_CLUSTER_INIT:    decoded(applyClusterInit),

@@ -79,7 +79,7 @@ func (n *node) calledByForeign(nodeID, clusterID string) {
 	}
 }
 
-const lostFirstDisk = repository.URL + "docs/guides/members.md#a-node-without-join-addresses"
+const lostFirstDisk = repository.URL + "docs/members.md#a-node-without-join-addresses"
 
 // secondCluster returns ErrNotReady, with the remedy, if calledByForeign has stopped this node.
 func (n *node) secondCluster() error {

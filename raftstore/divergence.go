@@ -25,7 +25,7 @@ func (n *node) Diverged() error {
 		return n.secondCluster()
 	}
 	return fmt.Errorf("%w: %s: stop it and run `konsul cluster reset --data-dir %s --http-addr OTHER-NODES`, "+
-		"which keeps the old data; see "+repository.URL+"docs/guides/diverged-node.md",
+		"which keeps the old data; see "+repository.URL+"docs/repair.md#diverged-node",
 		ErrDiverged, evidence, wire.ShellQuote(n.cfg.DataDir))
 }
 

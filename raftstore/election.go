@@ -35,7 +35,7 @@ func (n *node) maxElectionTimeout() time.Duration { return n.cfg.Election << max
 func (n *node) leaderExited() bool { return n.trans != nil && n.trans.LeaderExited() }
 
 // electionTimer adjusts Raft's timeouts, so that an election begins on time, and has enough time to
-// finish on slow disks. See DESIGN.md, "Elections".
+// finish on slow disks. See raftstore/DESIGN.md, "Elections".
 type electionTimer struct {
 	*node
 	// waitsSince is when this node became a follower with a configuration. Only run uses it.

@@ -24,7 +24,7 @@ const (
 )
 
 // historyCopy copies the parts of the history that this node lacks, and serves its own to the other
-// members. See DESIGN.md, "The history".
+// members. See raftstore/DESIGN.md, "The history".
 type historyCopy struct {
 	*node
 	reader     *reader

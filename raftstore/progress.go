@@ -16,8 +16,8 @@ import (
 
 // A leader works if its commit index advances while entries wait. Heartbeats do not show that: they
 // are small and need no disk, so they keep a leader in place that commits nothing. This file makes
-// such a leader step down, unless no other node would do better. See DESIGN.md, "A leader that
-// commits nothing".
+// such a leader step down, unless no other node would do better. See raftstore/DESIGN.md, "A leader
+// that commits nothing".
 
 const (
 	// syncsPerAppend is the most syncs that an append waits for, when it begins a new segment.

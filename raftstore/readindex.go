@@ -156,7 +156,7 @@ func (r *reader) confirmedIndex(ctx context.Context) (uint64, error) {
 
 // indexConfirmedBy returns a read index for the request of a follower, if that request confirms
 // this leader. The index is valid only for the reads of this request. See "A follower confirms its
-// leader" in DESIGN.md.
+// leader" in raftstore/DESIGN.md.
 func (r *reader) indexConfirmedBy(follower string, request readindex.Request) (index uint64, ok bool) {
 	term := r.leader.ready()
 	if request.Term != term || !r.isMajorityWith(follower) || !r.isSentBy(follower, request) {

@@ -14,8 +14,8 @@ import (
 )
 
 // shortLog restricts the part in elections of a node that has lost its engine, until it has caught
-// up with a leader. Its log may lack entries that it has acknowledged. See DESIGN.md, "Starting and
-// repairing a node".
+// up with a leader. Its log may lack entries that it has acknowledged. See raftstore/DESIGN.md,
+// "Starting and repairing a node".
 type shortLog struct {
 	*reader
 	// newest is the end of the newest log among all other voters; nil until each has reported it.
@@ -75,7 +75,7 @@ func (l *shortLog) watch() {
 			logAt = time.Now().Add(time.Minute)
 			l.log.Warn("this node does not vote, because it has lost its engine and may lack acknowledged writes: "+
 				"start all other voters; if one is permanently lost and the rest elect no leader, "+
-				"see "+repository.URL+"docs/guides/lost-majority.md", "error", err)
+				"see "+repository.URL+"docs/repair.md#lost-majority", "error", err)
 		}
 	})
 }

@@ -1,6 +1,6 @@
 // Package raftstore replicates writes through the Raft log (Store.Apply), and serves consistent
 // reads (Store.View). A follower forwards its writes to the leader. Package fsm applies the log,
-// and package cluster decides who is a member. See DESIGN.md.
+// and package cluster decides who is a member. See raftstore/DESIGN.md.
 //
 // This package is not meant for other modules: its API may change in any release.
 package raftstore

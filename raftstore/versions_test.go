@@ -28,7 +28,7 @@ func TestAStoreRefusesUntestedVersions(t *testing.T) {
 func TestTheTestedVersionsAreThoseOfGoModAndTheGuide(t *testing.T) {
 	goMod, err := os.ReadFile("../go.mod")
 	require.NoError(t, err)
-	guide, err := os.ReadFile("../docs/guides/embedding.md")
+	guide, err := os.ReadFile("../docs/embedding.md")
 	require.NoError(t, err)
 
 	documented := map[string]string{}

@@ -68,7 +68,7 @@ func TestANodeLeavesItsProcessUnchanged(t *testing.T) {
 }
 
 // assertDefaults checks the state that is the same in every new Go process. The exceptions are
-// those of docs/guides/embedding.md.
+// those of docs/embedding.md.
 func assertDefaults(t *testing.T, env []string) {
 	t.Helper()
 	assert.ElementsMatch(t, env, os.Environ())

@@ -6,7 +6,7 @@
 //
 // The package installs no signal handler, sets no memory limit, registers no global metric and
 // never exits. Several nodes can run in one process if they have separate ports and directories.
-// docs/guides/embedding.md is the introduction.
+// docs/embedding.md is the introduction.
 package server
 
 import (

@@ -19,6 +19,6 @@ func (s *Server) keepTokens() error {
 func droppedTokens(cfg *config.Result) error {
 	return fmt.Errorf("%w: acl.enabled is not set, but tokens protect the data in %s: set it to true, "+
 		"or to false to serve the data to every caller (ACL.Disabled in Go; "+
-		repository.URL+"docs/guides/tokens.md#turn-tokens-off)",
+		repository.URL+"docs/tokens.md#turn-tokens-off)",
 		config.ErrInvalid, cfg.Persistence.DataDir)
 }

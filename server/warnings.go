@@ -17,7 +17,7 @@ import (
 // other machines.
 const openWarning = "other machines can act as nodes of this cluster: " +
 	"traffic between nodes may be plain text (tls.insecure, tls.peer.mode); " +
-	repository.URL + "docs/guides/node-tls.md has the steps to TLS"
+	repository.URL + "docs/tls.md#tls-between-nodes has the steps to TLS"
 
 // ignoredTokens is for the log and GET /health of a node that serves requests without tokens in a
 // cluster that has some.
@@ -27,20 +27,20 @@ const ignoredTokens = "the cluster has tokens, but this node serves every reques
 // emptyDNS is for the log and GET /health of a node whose DNS server may read no service.
 const emptyDNS = "DNS finds no service, because no policy allows it to read one: " +
 	"allow services and their nodes in the policy dns " +
-	"(`konsul acl policy set dns`, " + repository.URL + "docs/guides/tokens.md), or turn DNS off with an empty dns.addr"
+	"(`konsul acl policy set dns`, " + repository.URL + "docs/tokens.md), or turn DNS off with an empty dns.addr"
 
 // unknownFirstToken is for the log and GET /health of a node that was started with a new token file
 // on old data, or whose first token was deleted, rotated or replaced by a restore.
 const unknownFirstToken = "the secret that this node has read from %s (acl.bootstrap_token_file) is not a token of " +
 	"this cluster: put a management token into the file or remove the option, and restart the node; " +
-	"if you have no such token, see " + repository.URL + "docs/guides/tokens.md#replace-a-lost-management-token"
+	"if you have no such token, see " + repository.URL + "docs/tokens.md#replace-a-lost-management-token"
 
 // fewFiles is for the log and GET /health of a node whose limit of open files is below minFiles.
 const fewFiles = "this node may open only %d files, so it accepts at most %d connections, " +
 	"and a large store can run out of files: raise the hard limit to 32768 or more " +
 	"(ulimit -Hn, LimitNOFILE of the systemd unit, or docker run --ulimit nofile), and restart the node"
 
-// minFiles is about half of what docs/guides/sizing.md advises. It is enough for 6,400 watches and
+// minFiles is about half of what docs/sizing.md advises. It is enough for 6,400 watches and
 // 32 GB of data.
 const minFiles = 16_000
 

@@ -3,7 +3,8 @@
 //
 // The native API, Consul's API, DNS and the console are frontends: they decode a request, call an
 // operation with a [Caller], and encode the result. No frontend decides about permissions or
-// health, and no operation knows HTTP. Each subject has a package below this one. See DESIGN.md.
+// health, and no operation knows HTTP. Each subject has a package below this one. See
+// service/DESIGN.md.
 //
 // This package is not meant for other modules: its API may change in any release.
 package service

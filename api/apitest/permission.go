@@ -7,7 +7,7 @@ import (
 	"github.com/neogan74/konsul/service/permission"
 )
 
-// DescribePermission returns a permission as the table in docs/reference/http-api.md has it.
+// DescribePermission returns a permission as the table in docs/http-api.md has it.
 func DescribePermission(p permission.Permission) string {
 	resources, level, ok := strings.Cut(strings.Replace(p.String(), ` ""`, "", 1), ": ")
 	if !ok {

@@ -1,6 +1,6 @@
 // Package dns answers DNS queries for services and nodes below one domain, with the names that
 // HashiCorp Consul gives them. It reads the state of this node, so it also answers while there is
-// no leader. docs/reference/dns.md has the contract.
+// no leader. docs/services.md#dns has the contract.
 //
 // This package is not meant for other modules: its API may change in any release.
 package dns
@@ -142,7 +142,7 @@ func listen(ctx context.Context, lc net.ListenConfig, addr string) (net.PacketCo
 		packets, err := lc.ListenPacket(ctx, "udp", addr)
 		if errors.Is(err, os.ErrPermission) {
 			err = fmt.Errorf("%w (a port below 1024 needs CAP_NET_BIND_SERVICE; see "+
-				repository.URL+"docs/guides/dns.md)", err)
+				repository.URL+"docs/services.md#listen-on-port-53)", err)
 		}
 		if err != nil {
 			return nil, nil, err

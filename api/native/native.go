@@ -1,5 +1,5 @@
 // Package native is Konsul's own HTTP API. Its handlers decode a request, call package service, and
-// encode the result. docs/reference/http-api.md is the contract.
+// encode the result. docs/http-api.md is the contract.
 //
 // This package is not meant for other modules: its API may change in any release.
 package native

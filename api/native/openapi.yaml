@@ -39,7 +39,7 @@ info:
       then have the author `NAME (unverified)`. A node with `acl.enabled` ignores the header.
     - `HEAD` works wherever `GET` does, except on `/watch`, `/export` and `/snapshot`.
 externalDocs:
-  url: https://github.com/neogan74/konsul/blob/main/docs/reference/http-api.md
+  url: https://github.com/neogan74/konsul/blob/main/docs/http-api.md
 servers:
   - {url: /, description: The node that served this document.}
   - {url: "http://127.0.0.1:8500", description: A local node with the default configuration.}

@@ -1,4 +1,5 @@
-// Package ui is the console: pages under /ui/ that show and change the cluster. See DESIGN.md.
+// Package ui is the console: pages under /ui/ that show and change the cluster. See
+// api/ui/DESIGN.md.
 //
 // This package is not meant for other modules: its API may change in any release.
 package ui

@@ -63,7 +63,7 @@ const (
 )
 
 // codes maps the API's codes to sentinels, and says whether nothing was applied and the same
-// request may succeed later (docs/reference/http-api.md: 429 and 503).
+// request may succeed later (docs/http-api.md: 429 and 503).
 var codes = map[string]struct {
 	sentinels  []error
 	notApplied bool

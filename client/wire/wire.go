@@ -1,4 +1,4 @@
-// Package wire has the requests and responses of Konsul's HTTP API, as docs/reference/http-api.md
+// Package wire has the requests and responses of Konsul's HTTP API, as docs/http-api.md
 // defines them. The server and the client share these types. It imports only the standard library.
 package wire
 

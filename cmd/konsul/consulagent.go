@@ -71,7 +71,7 @@ func hostAgentCommand(p program, notify func()) *cobra.Command {
 		Long: "Run the agent of a host, which replaces Consul's client agent. Programs\n" +
 			"register their services with it, and it runs their checks. It forwards other\n" +
 			"requests to the servers. See\n" +
-			repository.URL + "docs/reference/host-agent.md.\n\n" +
+			repository.URL + "docs/host-agent.md.\n\n" +
 			"--cacert, --client-cert, --client-key and --tls-server-name apply to the\n" +
 			"connections to the servers. SIGHUP has the effect of `konsul host reload`.",
 		Example: "  konsul host-agent --servers 10.0.0.1,10.0.0.2,10.0.0.3\n" +

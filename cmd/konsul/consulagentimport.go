@@ -23,7 +23,7 @@ func hostImportCommand() *cobra.Command {
 			"the command lists them with their replacements. Consul's files do not change.\n\n" +
 			"Use --dry-run while Consul's agent still runs. Import after it has stopped, give\n" +
 			"the new data directory to the host agent's user, and start the host agent.\n" +
-			"See " + repository.URL + "docs/guides/migration.md.",
+			"See " + repository.URL + "docs/migration.md.",
 		Example: "  konsul host-agent import /var/lib/consul --dry-run\n" +
 			"  konsul host-agent import /var/lib/consul",
 		Args: cobra.ExactArgs(1),

@@ -33,7 +33,7 @@ func (n *testNode) consul(method, path, body string) string {
 }
 
 // TestMovingOver copies from a real node's /v1 to another one, in the steps of
-// docs/guides/migration.md.
+// docs/migration.md.
 func TestMovingOver(t *testing.T) {
 	testkit.Long(t)
 	t.Parallel()

@@ -52,7 +52,7 @@ func lookUp(t *testing.T, addr, name string) string {
 	return fmt.Sprint(dns.RcodeToString[resp.Rcode], resp.Answer)
 }
 
-// This is the setup of docs/guides/host-agent.md: both use one port, each on its own addresses.
+// This is the setup of docs/host-agent.md: both use one port, each on its own addresses.
 func TestAHostAgentBesideAServer(t *testing.T) {
 	t.Parallel()
 	_, port, err := net.SplitHostPort(testkit.Addr(t))

@@ -50,7 +50,7 @@ func TestEveryMetricIsDocumented(t *testing.T) {
 			break
 		}
 	}
-	assert.Equal(t, documented, exported, "docs/reference/metrics.md differs from the program")
+	assert.Equal(t, documented, exported, "docs/metrics.md differs from the program")
 }
 
 // exportedMetrics returns Konsul's own metrics in a scrape by name.

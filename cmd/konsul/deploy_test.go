@@ -60,7 +60,7 @@ type metricShape struct{ kind, labels string }
 // documentedMetrics returns the rows of the reference by the name of the metric.
 func documentedMetrics(t *testing.T) map[string]metricShape {
 	t.Helper()
-	page, err := os.ReadFile("../../docs/reference/metrics.md")
+	page, err := os.ReadFile("../../docs/metrics.md")
 	require.NoError(t, err)
 	row := regexp.MustCompile(`(?m)^\| (konsul_\w+) \| (\w+) \|([^|]*)\|`)
 	metrics := map[string]metricShape{}

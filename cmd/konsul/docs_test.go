@@ -14,7 +14,7 @@ import (
 func documents(t *testing.T) map[string]string {
 	t.Helper()
 	var paths []string
-	for _, pattern := range []string{"*.md", "bench/*.md", "docs/*.md", "docs/*/*.md"} {
+	for _, pattern := range []string{"*.md", "docs/*.md"} {
 		found, err := filepath.Glob("../../" + pattern)
 		require.NoError(t, err)
 		require.NotEmpty(t, found)
@@ -29,21 +29,18 @@ func documents(t *testing.T) map[string]string {
 	return texts
 }
 
-// The files that the pages for maintainers name must exist.
 func TestTheArchitectureNamesFilesThatExist(t *testing.T) {
 	goFile := regexp.MustCompile("`([a-z0-9/]+/[a-z_]+\\.go)`")
-	for _, page := range []string{"architecture.md", "source-map.md"} {
-		names := goFile.FindAllStringSubmatch(documents(t)["../../docs/"+page], -1)
-		require.NotEmpty(t, names)
-		for _, name := range names {
-			require.FileExists(t, filepath.Join("../..", name[1]))
-		}
+	names := goFile.FindAllStringSubmatch(documents(t)["../../docs/architecture.md"], -1)
+	require.NotEmpty(t, names)
+	for _, name := range names {
+		require.FileExists(t, filepath.Join("../..", name[1]))
 	}
 }
 
 // Each alert links to its own section of the guide, and each section belongs to an alert.
 func TestEveryAlertIsDocumented(t *testing.T) {
-	const guide = "docs/guides/alerts.md"
+	const guide = "docs/monitoring.md"
 	const url = "https://github.com/neogan74/konsul/blob/main/" + guide
 	rules, err := os.ReadFile("../../deploy/prometheus.rules.yml")
 	require.NoError(t, err)
@@ -58,7 +55,7 @@ func TestEveryAlertIsDocumented(t *testing.T) {
 	page, err := os.ReadFile("../../" + guide)
 	require.NoError(t, err)
 	var sections []string
-	for _, heading := range regexp.MustCompile(`(?m)^## (.*)$`).FindAllSubmatch(page, -1) {
+	for _, heading := range regexp.MustCompile(`(?m)^### (.*)$`).FindAllSubmatch(page, -1) {
 		sections = append(sections, string(heading[1]))
 	}
 	require.ElementsMatch(t, alerts, sections)

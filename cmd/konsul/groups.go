@@ -6,7 +6,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// commandGroups are the sections of `konsul --help` and of docs/reference/cli.md.
+// commandGroups are the sections of `konsul --help` and of docs/cli.md.
 var commandGroups = []struct {
 	title    string
 	commands []string

@@ -1,8 +1,9 @@
 // Konsul is a clustered key-value store. Without arguments this program runs a node; its other
-// commands are clients. See docs/reference/cli.md.
+// commands are clients. See docs/cli.md.
 //
 // Package server assembles the node. A write passes through api, service, raftstore, fsm and
-// internal/persistence, in this order; docs/architecture.md follows it.
+// internal/persistence, in this order; docs/architecture.md follows it. server/DESIGN.md covers
+// the signals and exit statuses.
 package main
 
 import (

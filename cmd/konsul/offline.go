@@ -88,7 +88,7 @@ func recoverCommand(node localNode) *cobra.Command {
 			"permanently lost. Writes that only the other nodes had are lost, so choose the\n" +
 			"node that `konsul cluster status` names. The others must then join with empty\n" +
 			"data directories. The changed files are kept in DIR/before-recovery-TIME. See\n" +
-			repository.URL + "docs/guides/lost-majority.md.\n\n" +
+			repository.URL + "docs/repair.md#lost-majority.\n\n" +
 			"With --skip, disable a log entry that makes every node exit at startup. Stop\n" +
 			"all nodes, and skip the same entry on each. The command refuses an entry that\n" +
 			"the node can apply.",
@@ -222,7 +222,7 @@ func names(servers []raftstore.Server) string {
 }
 
 const keepOldData = "The old data of a diverged node may be the only copy of acknowledged writes.\n" +
-	"Read it before you remove it; see " + repository.URL + "docs/guides/diverged-node.md."
+	"Read it before you remove it; see " + repository.URL + "docs/repair.md#diverged-node."
 
 func resetCommand() *cobra.Command {
 	o := &offlineFlags{}

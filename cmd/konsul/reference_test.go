@@ -19,12 +19,12 @@ import (
 	"github.com/neogan74/konsul/server/config"
 )
 
-var updateReference = flag.Bool("update", false, "write docs/reference/cli.md")
+var updateReference = flag.Bool("update", false, "write docs/cli.md")
 
 const generatedMarker = "<!-- `make generate` generates the rest from the help texts. -->\n"
 
 func TestTheCommandReferenceIsCurrent(t *testing.T) {
-	const path = "../../docs/reference/cli.md"
+	const path = "../../docs/cli.md"
 	page, err := os.ReadFile(path)
 	require.NoError(t, err)
 	introduction, _, found := strings.Cut(string(page), generatedMarker)
@@ -142,13 +142,14 @@ func flagItem(f *pflag.Flag) string {
 var zeroValues = []string{"", "0", "0s", "false"}
 
 // markup matches code, a page, a flag, a variable, or a character that is special in Markdown.
-var markup = regexp.MustCompile("`[^`]+`|" + repository.URL + `docs/[\w/#-]+\.md|--\w[\w-]*|[A-Z]+_[A-Z_]+|[<*]`)
+var markup = regexp.MustCompile("`[^`]+`|" + repository.URL + `docs/[\w-]+\.md(#[\w-]+)?|` +
+	`--\w[\w-]*|[A-Z]+_[A-Z_]+|[<*]`)
 
 // markdown converts a paragraph of a help text to one line of Markdown.
 func markdown(text string) string {
 	return markup.ReplaceAllStringFunc(strings.ReplaceAll(text, "\n", " "), func(s string) string {
 		if page, isPage := strings.CutPrefix(s, repository.URL+"docs/"); isPage {
-			return "[" + page + "](../" + page + ")"
+			return "[" + page + "](" + page + ")"
 		}
 		return "`" + strings.Trim(s, "`") + "`"
 	})
@@ -157,7 +158,7 @@ func markdown(text string) string {
 // The page has exactly the program's options, with their variables and defaults. A default in
 // words stands for an empty one.
 func TestTheConfigurationReferenceIsCurrent(t *testing.T) {
-	page, err := os.ReadFile("../../docs/reference/configuration.md")
+	page, err := os.ReadFile("../../docs/configuration.md")
 	require.NoError(t, err)
 	row := regexp.MustCompile("(?m)^\\| `(.+?)` \\| (.*?) \\| (?:`(.+?)`)?")
 	var documented, options [][]string

@@ -39,7 +39,7 @@ func rootCommand(p program, notify func()) *cobra.Command {
 	agent.Long = "Run a node, as `konsul` without a command does. Each option of the node is a\n" +
 		"flag, a variable and a key of the configuration file, in this order of\n" +
 		"precedence. See\n" +
-		repository.URL + "docs/reference/configuration.md.\n\n" +
+		repository.URL + "docs/configuration.md.\n\n" +
 		"SIGTERM and SIGINT stop the node. SIGHUP reloads the log level and the TLS files."
 	agent.Example = "  konsul agent\n" +
 		"  konsul agent --config konsul.yaml --print-config\n" +

@@ -1,5 +1,5 @@
 // Package aclrules translates the rules of Consul's policies into those of package acl.
-// docs/reference/consul-acl.md is the contract.
+// docs/consul.md#consuls-acls is the contract.
 //
 // A translation never allows more than the original. That must also hold together with any other
 // policy, because the rules of all policies of a token count together. So a rule that Konsul cannot

@@ -1,7 +1,7 @@
 // Package catalog has the operations on the registry that only Consul's clients and host agents
 // use: writes by node-local ids (see registry.ServiceID), nodes that are not members, the leases of
 // hosts, and user events. Like those of package service, they decide about permissions and know no
-// HTTP. See DESIGN.md.
+// HTTP. See consul/DESIGN.md.
 //
 // This package is not meant for other modules: its API may change in any release.
 package catalog

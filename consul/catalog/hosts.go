@@ -20,7 +20,7 @@ import (
 	"github.com/neogan74/konsul/service/request"
 )
 
-// The operations in this file are those of a server for host agents. docs/reference/host-agent.md
+// The operations in this file are those of a server for host agents. docs/host-agent.md
 // has the contract. Write access to a host replaces the permissions for its single records
 // (request.ApplyAsOwner), so these operations must change only the records of that host.
 

@@ -12,7 +12,8 @@ import (
 )
 
 // All remote callers share the ids of one node. A second host with an id sends the same request as
-// an instance that has moved, so only the old instance can show the difference. See DESIGN.md.
+// an instance that has moved, so only the old instance can show the difference. See
+// consul/DESIGN.md.
 
 // Probe runs active checks once, and reports whether all of them succeed within a short time.
 type Probe func(ctx context.Context, checks []*record.Check) bool

@@ -1,5 +1,5 @@
 // Package edit has Consul's rules for changing the registry by node-local ids. It knows no
-// requests and stores nothing. See ../catalog/DESIGN.md.
+// requests and stores nothing. See consul/DESIGN.md.
 //
 // This package is not meant for other modules: its API may change in any release.
 package edit

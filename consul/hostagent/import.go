@@ -83,7 +83,7 @@ func checkImported(consulDir, dataDir string) error {
 	}
 	return fmt.Errorf("%s may have registrations and maintenance of Consul's agent, which this host would lose: "+
 		"first run `konsul host-agent import %s --data-dir %s` as in "+
-		repository.URL+"docs/guides/migration.md#each-host; "+
+		repository.URL+"docs/migration.md#each-host; "+
 		"to start without them, remove data_dir from the files in --config-dir",
 		consulDir, wire.ShellQuote(consulDir), wire.ShellQuote(dataDir))
 }

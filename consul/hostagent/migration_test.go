@@ -17,7 +17,7 @@ import (
 	"github.com/neogan74/konsul/internal/testkit"
 )
 
-// migration follows docs/guides/migration.md. A second fleet stands in for Consul and its agents.
+// migration follows docs/migration.md. A second fleet stands in for Consul and its agents.
 type migration struct {
 	t              *testing.T
 	consul, konsul *fleet

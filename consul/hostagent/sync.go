@@ -174,7 +174,7 @@ func advice(err error) string {
 	case !ok:
 		return ""
 	case errors.Is(err, apicall.ErrHostConflict):
-		return "see " + repository.URL + "docs/reference/host-agent.md#names"
+		return "see " + repository.URL + "docs/host-agent.md#names-and-addresses"
 	case denied(err):
 		return "give the agent a token with write access to its host (--token-file), " +
 			"or the name that its token is for (--node-name)"

@@ -25,11 +25,11 @@ import (
 	"github.com/neogan74/konsul/test/api/frontendtest"
 )
 
-// documentedNeeds returns what docs/reference/consul.md says that the token of a request to each
+// documentedNeeds returns what docs/consul.md says that the token of a request to each
 // endpoint must allow.
 func documentedNeeds(t *testing.T) map[string]string {
 	t.Helper()
-	text, err := os.ReadFile("../../docs/reference/consul.md")
+	text, err := os.ReadFile("../../docs/consul.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -75,7 +75,7 @@ func TestEveryEndpointNeedsItsToken(t *testing.T) {
 		endpoint := e.Method + " " + frontend.Prefix + e.Pattern
 		need, ok := needs[endpoint]
 		if !ok {
-			t.Errorf("%s is not in the table of docs/reference/consul.md, with what it needs", endpoint)
+			t.Errorf("%s is not in the table of docs/consul.md, with what it needs", endpoint)
 			continue
 		}
 		delete(needs, endpoint)
@@ -108,7 +108,7 @@ func TestEveryEndpointNeedsItsToken(t *testing.T) {
 		refused("the right token", right, false)
 	}
 	for endpoint := range needs {
-		t.Errorf("docs/reference/consul.md has %s, which does not exist", endpoint)
+		t.Errorf("docs/consul.md has %s, which does not exist", endpoint)
 	}
 }
 

@@ -1,6 +1,6 @@
 // Package v1 serves the HTTP API of HashiCorp Consul under /v1, so that programs written for Consul
 // run unchanged. It translates requests to the operations of service and consul/catalog, and has no
-// state of its own. docs/reference/consul.md has the contract.
+// state of its own. docs/consul.md has the contract.
 //
 // This package is not meant for other modules: its API may change in any release.
 package v1

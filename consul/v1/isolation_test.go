@@ -208,7 +208,7 @@ func hiding(t *testing.T, name, rules string) (routes []string, ask func(method,
 
 // Two nodes differ only in the name of their hidden data. A token asks both for the name that one
 // has, on every route. No request registers an id, removes one from the registry, or ties a session
-// to one: docs/reference/security.md has these exceptions.
+// to one: docs/security.md#what-tokens-share has these exceptions.
 func TestHiddenDataLooksLikeMissingData(t *testing.T) {
 	t.Parallel()
 	for _, rules := range []string{webRules, strings.Replace(webRules, "{", `{"checks":"write",`, 1)} {

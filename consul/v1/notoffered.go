@@ -70,5 +70,5 @@ func refuseEndpoint(r *api.Request) error {
 			}
 		}
 	}
-	return notFound("no such endpoint: " + repository.URL + "docs/reference/consul.md lists those below /v1")
+	return notFound("no such endpoint: " + repository.URL + "docs/consul.md lists those below /v1")
 }

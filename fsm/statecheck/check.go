@@ -1,6 +1,6 @@
 // Package statecheck checks that the records of a state are valid and consistent with each
 // other. A file may have correct checksums and inconsistent records, and a state machine
-// that continues from such records can stop every replica.
+// that continues from such records can stop every replica. See "Checking a state" in fsm/DESIGN.md.
 //
 // It reads a state once, in key order, and keeps no more than one record in memory. Records
 // of two kinds that must match are compared by sums (balance).

@@ -1,6 +1,6 @@
 // Package backup manages backup files in a directory or an S3 bucket: it writes them atomically and
 // on a schedule, lists them, finds and checks their chains, and removes old ones. Package snapshot
-// implements their content. DESIGN.md has the rules.
+// implements their content. internal/backup/DESIGN.md has the rules.
 package backup
 
 import (

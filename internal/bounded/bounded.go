@@ -1,5 +1,5 @@
 // Package bounded reads input up to a limit, so that a wrong file, a pipe or a device such as
-// /dev/zero cannot fill the memory. docs/reference/cli.md lists the limits for users.
+// /dev/zero cannot fill the memory. docs/cli.md lists the limits for users.
 //
 // Programs import it through package client, so it must not depend on other modules.
 package bounded

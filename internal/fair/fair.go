@@ -4,7 +4,7 @@
 // [Slots] are for waits that a client can resume: the largest tenant loses its oldest. A [Quota] is
 // for what cannot be taken back: each tenant must leave a reserve. A [Pool] is for short work, and
 // serves the smallest tenant next. [Connections] closes the connections of the largest tenant. See
-// DESIGN.md.
+// service/admission/DESIGN.md.
 package fair
 
 import (

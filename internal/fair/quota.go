@@ -183,7 +183,7 @@ func (q *Quota) endOptional(t Tenant) {
 	q.serve(t)
 }
 
-// add applies the rule; DESIGN.md explains it. The caller holds mu.
+// add applies the rule; service/admission/DESIGN.md explains it. The caller holds mu.
 func (q *Quota) add(c *Claim, t Tenant, size int64) bool {
 	member, group := q.held.Held(t)
 	forOtherGroups := (group - member + 15) / 16

@@ -1,5 +1,6 @@
 // Package peer carries requests between the nodes of a cluster, many at a time over one connection,
-// on the port that Raft also uses. See DESIGN.md.
+// on the port that Raft also uses. See "Requests between nodes" in
+// raftstore/internal/transport/DESIGN.md.
 package peer
 
 import (

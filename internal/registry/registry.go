@@ -3,8 +3,8 @@
 // registrystate.
 //
 // A State has the services, checks and nodes in memory, and a Follower keeps it up to date; see
-// DESIGN.md. The package has the only definition of health (health.go). A record expires when a
-// tick removes it. Until then every view has it, regardless of the time.
+// service/registry/DESIGN.md. The package has the only definition of health (health.go). A record
+// expires when a tick removes it. Until then every view has it, regardless of the time.
 package registry
 
 import (

@@ -1,6 +1,7 @@
 // Package snapshot implements the file format of Konsul's states: Raft snapshots, backups and
 // snapshots over HTTP. It reads and writes streams in constant memory and does not depend on
-// the engine: it handles keys, versions and values. DESIGN.md shows the layout.
+// the engine: it handles keys, versions and values. "The snapshot file" in
+// internal/backup/DESIGN.md shows the layout.
 package snapshot
 
 import (

@@ -33,7 +33,8 @@ const (
 // The result is the wall clock now in microseconds since 1970. No cluster writes a million entries
 // a second, so it is above all indexes of all earlier clusters. If h.Index was ahead of the clock
 // at h.CreatedAt, the result keeps that lead. If now is evidently behind, NextIndex calls warn and
-// advances by a fixed amount. The result is always above h.Index; DESIGN.md has the reasons.
+// advances by a fixed amount. The result is always above h.Index; "The next index" in
+// internal/backup/DESIGN.md has the reasons.
 //
 // Errors: ErrClock after the year 2099; ErrCorrupt if the result would exceed MaxIndex.
 func NextIndex(h Header, now time.Time, warn func(msg string, args ...any)) (uint64, error) {

@@ -4,8 +4,8 @@
 // 	protoc        v3.21.12
 // source: internal/snapshot/snapshot.proto
 
-// The header of a snapshot file; see DESIGN.md for the layout around it.
-// Fields are only ever added.
+// The header of a snapshot file; see internal/backup/DESIGN.md for the layout around it. Fields are
+// only ever added.
 
 package snapshot
 

@@ -1,5 +1,6 @@
 // Package datadir has the parts of a node's data directory that are neither log, snapshots nor
-// engine: the lock, the node's identity, the marker files, and quarantined data.
+// engine: the lock, the node's identity, the marker files, and quarantined data. See "The data
+// directory" in raftstore/internal/DESIGN.md.
 //
 // This package is not meant for other modules: its API may change in any release.
 package datadir

@@ -1,6 +1,6 @@
 // Package disk accounts for the disk of a data directory. Monitor measures the free space and
 // divides it among its users, Latency says whether the disk is slow, and Reports compares the disks
-// of the voters. See DESIGN.md.
+// of the voters. See "Free space" in raftstore/internal/DESIGN.md.
 //
 // This package is not meant for other modules: its API may change in any release.
 package disk

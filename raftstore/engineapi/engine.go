@@ -3,7 +3,7 @@
 //
 // Every Engine runs on a raftstore.Store: reads are linearizable, and a write is one log entry. New
 // uses the store of a node, and Open creates an embedded store, which has no ports. See "Embedded
-// stores" in DESIGN.md of package raftstore.
+// stores" in raftstore/DESIGN.md.
 //
 // This package is not meant for other modules: its API may change in any release.
 package engineapi

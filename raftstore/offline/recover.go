@@ -1,5 +1,5 @@
-// Package offline works on the data directories of nodes that are not running. See DESIGN.md of
-// package raftstore.
+// Package offline works on the data directories of nodes that are not running. See
+// raftstore/DESIGN.md.
 //
 // This package is not meant for other modules: its API may change in any release.
 package offline

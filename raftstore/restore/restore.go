@@ -1,4 +1,5 @@
-// Package restore replaces the state of a running cluster by a backup. See DESIGN.md.
+// Package restore replaces the state of a running cluster by a backup. See "Restoring a running
+// cluster" in internal/backup/DESIGN.md.
 //
 // This package is not meant for other modules: its API may change in any release.
 package restore

@@ -17,7 +17,7 @@ func (r *Result) checkACL(report reportFunc) {
 		report("acl.enabled", "contradicts ACL.Disabled: set only one of them")
 	case r.TokensUndecided() && !Loopback(r.HTTP.Host):
 		report("acl.enabled", "must be set, because other machines could read and delete everything through %s "+
-			"(http.host): set it to true ("+repository.URL+"docs/guides/tokens.md), "+
+			"(http.host): set it to true ("+repository.URL+"docs/tokens.md), "+
 			"or to false if you trust everything that reaches "+
 			"the port (KONSUL_ACL_ENABLED=false, --acl-enabled=false, or ACL.Disabled in Go)", r.HTTP.Host)
 	case !r.ACL.Enabled || r.InMemory(): // an in-memory node has no Raft port
@@ -28,7 +28,7 @@ func (r *Result) checkACL(report reportFunc) {
 				"copy the file to every node and set tls.cluster_key_file to it")
 	case r.TLS.Peer.Mode == PeerPermissive:
 		report("acl.enabled", "needs tls.peer.mode strict, because a permissive node lets others act as nodes "+
-			"without the secret: first finish the change to TLS, see "+repository.URL+"docs/guides/node-tls.md")
+			"without the secret: first finish the change to TLS, see "+repository.URL+"docs/tls.md#tls-between-nodes")
 	}
 	if r.ACL.BootstrapTokenFile != "" && !r.ACL.Enabled {
 		report("acl.bootstrap_token_file", "needs acl.enabled")

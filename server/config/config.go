@@ -2,7 +2,8 @@
 //
 // [Load] combines a YAML file, the environment and flags. A program that sets the options in code
 // changes the fields of [Default] instead. Package server accepts both.
-// docs/reference/configuration.md describes each option.
+// docs/configuration.md describes each option.
+// server/DESIGN.md has the reasons for the rules.
 package config
 
 import (

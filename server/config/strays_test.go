@@ -88,7 +88,7 @@ func TestTheErrorNamesDataThatIsUnderAStrayPath(t *testing.T) {
 }
 
 func TestNamesAndDefaultsWorkAsTheReferenceWritesThem(t *testing.T) {
-	page, err := os.ReadFile("../../docs/reference/configuration.md")
+	page, err := os.ReadFile("../../docs/configuration.md")
 	require.NoError(t, err)
 	rows := regexp.MustCompile("(?m)^\\| `([a-z0-9_.]+)` \\| `(\\w+)` \\| (?:`(.+?)` \\|)?").
 		FindAllStringSubmatch(string(page), -1)

@@ -15,10 +15,7 @@ import (
 	"github.com/neogan74/konsul/server/persistence"
 )
 
-// These benchmarks repeat the tables of the API reference of "BadgerDB Persistence", an external
-// document that docs/reference/guide-differences.md introduces.
-
-// The reference names no sizes, so these are the sizes of the comparison with etcd.
+// These are the sizes of the comparison with etcd.
 const (
 	benchGroups    = 200
 	benchGroupKeys = 100

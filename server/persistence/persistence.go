@@ -6,7 +6,7 @@
 // state machine without ports or other members. An embedded store and a node cannot share a data
 // directory; a backup moves data between them.
 //
-// docs/guides/embedded-store.md is the introduction.
+// docs/embedding.md#embed-a-store is the introduction.
 package persistence
 
 import (

@@ -1,6 +1,6 @@
 // Package apierror has the errors that clients get, and maps the errors of the packages below to
 // them. A client decides by the code whether it may repeat a write, so all frontends share this one
-// mapping. docs/reference/http-*.md lists the codes.
+// mapping. docs/http-*.md lists the codes.
 //
 // This package is not meant for other modules: its API may change in any release.
 package apierror
@@ -25,7 +25,7 @@ import (
 	"github.com/neogan74/konsul/raftstore"
 )
 
-// Error is an error as a client gets it. docs/reference/http-*.md has the codes.
+// Error is an error as a client gets it. docs/http-*.md has the codes.
 type Error struct {
 	Code string
 	Text string

@@ -5,7 +5,7 @@
 //
 // Frontends must not import this package, but they hold a [Caller] and a Backend, and can call
 // their methods. So each step that needs trust is a function: a frontend cannot propose a command,
-// change the required permission, or read without a filter. See ../DESIGN.md.
+// change the required permission, or read without a filter. See service/DESIGN.md.
 //
 // This package is not meant for other modules: its API may change in any release.
 package request

@@ -1,5 +1,5 @@
 // Package tokens has the operations on tokens and policies. internal/security/acl decides what they
-// allow, and docs/reference/policies.md is the contract.
+// allow, and docs/tokens.md is the contract.
 //
 // This package is not meant for other modules: its API may change in any release.
 package tokens

@@ -25,9 +25,9 @@ func TestTheSearchOfTheLeakGuideFindsEveryWrite(t *testing.T) {
 	if _, err := exec.LookPath("jq"); err != nil {
 		t.Skip("the guide needs jq")
 	}
-	guide, err := os.ReadFile("../../docs/guides/leak.md")
+	guide, err := os.ReadFile("../../docs/audit.md")
 	require.NoError(t, err)
-	search := regexp.MustCompile(`jq -c '(.*)' audit\.log`).FindSubmatch(guide)
+	search := regexp.MustCompile(`jq -c '(select\(\.name .*)' audit\.log`).FindSubmatch(guide)
 	require.NotNil(t, search)
 
 	path := filepath.Join(t.TempDir(), "audit.log")

@@ -49,7 +49,7 @@ func TestARefusalSaysWhatToRemove(t *testing.T) {
 	refused("remove value, flags and ttl", s.Put("/kv/a?keep_value=true&acquire="+session, "1"))
 }
 
-// TestErrorTable checks the table of docs/reference/http-api.md: for each error of the node the
+// TestErrorTable checks the table of docs/http-api.md: for each error of the node the
 // response that a client gets, for writes and reads.
 func TestErrorTable(t *testing.T) {
 	t.Parallel()

@@ -37,11 +37,11 @@ func TestNoResponseMayBeCached(t *testing.T) {
 	frontendtest.NoResponseMayBeCached(t, s, secret, api.Frontend{Routes: nativeRoutes(l)}, console)
 }
 
-// With the policy of docs/guides/tokens.md for the change to tokens, only the routes for tokens
+// With the policy of docs/tokens.md for the change to tokens, only the routes for tokens
 // need one.
 func TestTheAnonymousPolicyOfTheGuide(t *testing.T) {
 	t.Parallel()
-	guide, err := os.ReadFile("../../docs/guides/tokens.md")
+	guide, err := os.ReadFile("../../docs/tokens.md")
 	require.NoError(t, err)
 	rules := regexp.MustCompile(`echo '([^']*)' \| konsul acl policy set anonymous`).FindSubmatch(guide)
 	require.NotNil(t, rules)

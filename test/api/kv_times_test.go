@@ -193,7 +193,7 @@ func TestEveryDurationTakesDays(t *testing.T) {
 	}
 }
 
-// The example is that of "Times and authors" in docs/reference/http-history.md.
+// The example is that of "Times and authors" in docs/http-keys.md.
 func TestATimeAfterTheClockSteppedBack(t *testing.T) {
 	t.Parallel()
 	s, l := apitest.StartLocal(t)

@@ -297,7 +297,7 @@ func full(t testing.TB, c *harness.Cluster, small *disk, name string) {
 	load.Run(t, time.Second)
 	filled := time.Now()
 	// On a busy machine the node may notice a fast fill too late and end with SIGBUS
-	// (docs/guides/full-disk.md). So only the benchmark fills without a pause.
+	// (docs/repair.md#full-disk). So only the benchmark fills without a pause.
 	if !testkit.Measuring() {
 		testkit.Until(t, "the node to notice the lack of space and finish its writes", func() bool {
 			// The node frees space itself, such as that of an aborted snapshot, and then continues.

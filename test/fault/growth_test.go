@@ -24,7 +24,7 @@ import (
 	"github.com/neogan74/konsul/test/harness"
 )
 
-// A store grows until three disks are full, and the operator follows docs/guides/full-disk.md. The
+// A store grows until three disks are full, and the operator follows docs/repair.md#full-disk. The
 // data that stays is larger than the free space, so neither a snapshot nor a second copy of the
 // engine fits.
 func TestAGrowingStoreFillsThreeDisks(t *testing.T) {
@@ -363,7 +363,7 @@ func TestAReadOnlyDirectoryIsNamed(t *testing.T) {
 	require.NotContains(t, healthOf(t, n).Reason, "read-only")
 }
 
-// BenchmarkALargeStore measures the disk space of docs/guides/sizing.md. Three nodes with 1 GiB of
+// BenchmarkALargeStore measures the disk space of docs/sizing.md. Three nodes with 1 GiB of
 // memory each get 2 GiB of random values, overwrite half of them, and restore their backup.
 func BenchmarkALargeStore(b *testing.B) {
 	values := testkit.Size(1024, 8192)
@@ -439,7 +439,7 @@ func konsul(t testing.TB, c *harness.Cluster, args ...string) string {
 	return string(out)
 }
 
-// deleteKeys follows docs/guides/full-disk.md, and repeats a deletion that must wait for a
+// deleteKeys follows docs/repair.md#full-disk, and repeats a deletion that must wait for a
 // compaction.
 func deleteKeys(t *testing.T, n *harness.Node, prefix string) {
 	t.Helper()

@@ -63,7 +63,7 @@ var faults = []named[func(ctx context.Context, m *mixture, i int)]{
 		must(m.t, err)
 		harness.Hold(m.t.Context(), 5*time.Second) // also at the end of a round: a process needs time to end
 		must(m.t, os.Remove(ballast))
-		// docs/guides/full-disk.md allows only this cause, after which a service manager restarts
+		// docs/repair.md#full-disk allows only this cause, after which a service manager restarts
 		// the node.
 		if n.TryReady(60*time.Second) != nil && strings.Contains(n.Log(math.MaxInt)[before:], "signal SIGBUS") {
 			n.MarkEnded()

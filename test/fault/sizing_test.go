@@ -17,7 +17,7 @@ import (
 	"github.com/neogan74/konsul/test/harness"
 )
 
-// BenchmarkTheSizingRule gives a node the disk that docs/guides/sizing.md recommends for its data,
+// BenchmarkTheSizingRule gives a node the disk that docs/sizing.md recommends for its data,
 // and writes each key three times at full speed. The node must accept every write and postpone no
 // snapshot. Old versions can cause the warning about the disk, which must end without an operator.
 func BenchmarkTheSizingRule(b *testing.B) {

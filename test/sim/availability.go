@@ -40,7 +40,7 @@ type progressCheck struct {
 }
 
 // The bound for each node that may fail is baseBound plus stepsPerBound steps. A step is the time
-// that the slowdowns add to the replication of one entry. DESIGN.md justifies the numbers.
+// that the slowdowns add to the replication of one entry. test/DESIGN.md justifies the numbers.
 const (
 	baseBound     = 20 * time.Second
 	stepsPerBound = 100

@@ -20,10 +20,10 @@ import (
 )
 
 // deadAfter is the silence after which a client gives a watch up, as
-// docs/reference/http-history.md advises.
+// docs/http-keys.md advises.
 const deadAfter = 5 * time.Second
 
-// watcher follows a prefix by the rules of docs/reference/http-history.md. It leaves a node only if
+// watcher follows a prefix by the rules of docs/http-keys.md. It leaves a node only if
 // the node ends the stream or is silent, so it stays behind on a node that sends only comments.
 type watcher struct {
 	*client

@@ -2,8 +2,8 @@
 // requests of clients, and faults that overlap. Afterwards every response is compared with a model.
 //
 // The same workload and checker run on two kinds of World: whole nodes in a testing/synctest bubble
-// (`make simulate`), and real processes (test/e2e/cluster and test/fault). DESIGN.md explains the
-// checks, and how to read a failure.
+// (`make simulate`), and real processes (test/e2e/cluster and test/fault). test/DESIGN.md explains
+// the checks, and how to read a failure.
 //
 // This package is not meant for other modules: its API may change in any release.
 package sim

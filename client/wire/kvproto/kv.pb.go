@@ -5,7 +5,7 @@
 // source: client/wire/kvproto/kv.proto
 
 // The messages of Konsul's HTTP API with the media type application/protobuf. Fields mean the same
-// as in JSON; see docs/reference/http-keys.md. Later versions only add fields.
+// as in JSON; see docs/http-keys.md. Later versions only add fields.
 //
 // A node refuses a request that has an unknown field, or a singular field twice. A client must
 // ignore unknown fields of a response.

@@ -1,4 +1,4 @@
-# docs/guides/kubernetes.md in Konsul's repository explains these values.
+# docs/kubernetes.md in Konsul's repository explains these values.
 
 # For a parent chart that has this one as a dependency with `condition: konsul.enabled`.
 enabled: true
@@ -8,7 +8,7 @@ enabled: true
 nameOverride: ""
 fullnameOverride: ""
 
-# 1, 3, 5 or 7. Before you lower it, remove the members: see "Scale" in docs/guides/kubernetes.md.
+# 1, 3, 5 or 7. Before you lower it, remove the members: see "Scale" in docs/kubernetes.md.
 replicas: 3
 
 image:
@@ -17,12 +17,12 @@ image:
   pullPolicy: IfNotPresent
 imagePullSecrets: [] # such as {name: registry}
 
-# RollingUpdate, or OnDelete to replace each pod yourself. See "Update" in docs/guides/kubernetes.md.
+# RollingUpdate, or OnDelete to replace each pod yourself. See "Update" in docs/kubernetes.md.
 updateStrategy:
   type: RollingUpdate
 
 # The volume of each pod. Kubernetes refuses a plain change of these values: see
-# "Enlarge the volumes" in docs/guides/kubernetes.md.
+# "Enlarge the volumes" in docs/kubernetes.md.
 storage:
   size: 10Gi
   className: "" # empty: the default class
@@ -48,7 +48,7 @@ httpsSecret: ""
 plainHTTP: false
 
 # Writes the audit log to the standard output of each pod: see "Audit log" in
-# docs/guides/kubernetes.md.
+# docs/kubernetes.md.
 audit: true
 
 backup:
@@ -56,7 +56,7 @@ backup:
   existingSecret: "" # a Secret whose keys are variables, such as AWS_ACCESS_KEY_ID
 
 # Serves Konsul's DNS on port 8600 of the client Service. It finds services only when the policy
-# "dns" allows it: see "DNS" in docs/reference/security.md.
+# "dns" allows it: see "DNS" in docs/security.md.
 dns: false
 
 # The Service for clients. Before you open it to other networks, set networkPolicy.clients.
@@ -111,7 +111,7 @@ clusterDomain: cluster.local
 # Further host names of the API, such as that of an Ingress.
 allowedHosts: []
 
-# Further options of docs/reference/configuration.md, such as KONSUL_LOG_LEVEL: debug. The values are strings.
+# Further options of docs/configuration.md, such as KONSUL_LOG_LEVEL: debug. The values are strings.
 # They override the chart's variables.
 env: {}
 

@@ -32,7 +32,8 @@ func CheckFields() error {
 		return nil
 	}
 	return fmt.Errorf("this program has a version of Badger that Konsul cannot use, because it lacks %s: "+
-		"build it with the version in "+repository.URL+"docs/guides/embedding.md", strings.Join(missingFields, ", "))
+		"build it with the version in "+repository.URL+"docs/embedding.md#versions-of-libraries",
+		strings.Join(missingFields, ", "))
 }
 
 // field is the offset of an unexported field of type F in the struct S.

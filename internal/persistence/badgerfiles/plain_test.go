@@ -16,7 +16,7 @@ import (
 
 // The tests named TestPlainBadger… show how Badger loses data or returns wrong data without our
 // workarounds. They use only its public API and its files. Each passes while its fault exists, and
-// otherwise names the workaround that can go. See "Workarounds" in DESIGN.md.
+// otherwise names the workaround that can go. See "Workarounds for Badger" in docs/dependencies.md.
 
 // plainDB is a Badger without our workarounds.
 type plainDB struct {

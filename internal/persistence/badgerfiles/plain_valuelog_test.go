@@ -12,7 +12,7 @@ import (
 )
 
 // These tests show the faults for which the engine does not use Badger's value log; see "The value
-// log" in DESIGN.md.
+// log" in docs/dependencies.md.
 
 const blobsWorkaround = "package blobs, once all three faults of the value log are fixed"
 

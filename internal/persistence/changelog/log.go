@@ -1,6 +1,7 @@
 // Package changelog has the files of package history: the changes of keys in the order of their
-// indexes. At its limit a log rewrites its oldest files without the changes of busy keys. DESIGN.md
-// explains that, and how a read of an earlier state uses the files.
+// indexes. At its limit a log rewrites its oldest files without the changes of busy keys.
+// internal/persistence/history/DESIGN.md explains that, and how a read of an earlier state uses the
+// files.
 package changelog
 
 import (

@@ -19,7 +19,8 @@ import (
 //	               config/   5 MB
 //	alice   2 MB   config/   2 MB
 //
-// A selected group is said to exceed its share. See "Which changes stay" in DESIGN.md.
+// A selected group is said to exceed its share. See "Which changes stay" in
+// internal/persistence/history/DESIGN.md.
 
 // Class has the properties of a change that thinning uses to put it into a group.
 type Class struct {

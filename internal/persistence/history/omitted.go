@@ -12,7 +12,7 @@ import (
 
 // Noise omits a large new value, because the key's next change has it as its old value, and the
 // engine has it until then. So the value is read like any other: from the state at the change's
-// index. See "A value is stored once" in DESIGN.md.
+// index. See "A value is stored once" in internal/persistence/history/DESIGN.md.
 
 // minOmitted is the size from which a value is worth a lookup when a watch resumes, in bytes.
 const minOmitted = 512

@@ -12,7 +12,8 @@ import (
 
 // The annotation of each part names its large change. To find the other parts without reading all
 // annotations in between, the recorder adds a mark for each part: a change of a key that has the
-// name. That key exists only in the history. See "Large changes" in DESIGN.md.
+// name. That key exists only in the history. See "Large changes" in
+// internal/persistence/history/DESIGN.md.
 
 // The value of a mark is one byte with these bits.
 const (

@@ -12,7 +12,8 @@ import (
 )
 
 // An annotation has the time and the message of an entry. Entries store it under one key, so the
-// annotation of index N is the value of that key at N. See "Times" in DESIGN.md.
+// annotation of index N is the value of that key at N. See "Times" in
+// internal/persistence/history/DESIGN.md.
 
 // Annotation returns the annotation of the newest entry up to index that has one. It returns nil if
 // there is none, if the history no longer has it, or if index is after the state.

@@ -18,7 +18,7 @@ const turnsPerBlock = 8
 const maxTurn = 250 * time.Millisecond
 
 // turns lets one Backlog at a time read a page of a log. It chooses an order in which they find
-// each other's blocks in the cache; see "Resuming together" in fsm/watch/DESIGN.md.
+// each other's blocks in the cache; see "Resuming together" in fsm/DESIGN.md.
 type turns struct {
 	mu sync.Mutex
 	// current has the turn; nil if nobody has.

@@ -11,7 +11,7 @@ import (
 
 // An annotation has the time and the message of an entry, and the author of its deletions. It is a
 // record with a history, so the annotation of index N is that record in the state at N. See "Times"
-// in ../history/DESIGN.md.
+// in internal/persistence/history/DESIGN.md.
 
 // Annotate gives the entry an annotation, which it completes and may keep. Call it after the
 // entry's last write. With DroppedAt set to the entry's index, the history before the entry is

@@ -15,7 +15,8 @@ const benchKeys = 100_000
 
 // BenchmarkCompression compares plain tables with Snappy, which needs a block cache. The data fits
 // only into the larger cache. Run each case in its own process with -benchtime 1x, because peak-MiB
-// is the peak of the process. ../store/DESIGN.md summarizes the results.
+// is the peak of the process. "Compression" in internal/persistence/DESIGN.md summarizes the
+// results.
 func BenchmarkCompression(b *testing.B) {
 	values := map[string]func(uint64) []byte{
 		"random": func(n uint64) []byte { return randomBytes(n, 256) },

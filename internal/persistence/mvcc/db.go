@@ -1,7 +1,7 @@
 // Package mvcc is the storage engine: the state machine writes the effects of log entries with an
 // Update, and readers open a View of one version. The version of everything that an entry writes is
-// the entry's index; DESIGN.md explains the consequences. Package store has the recent versions,
-// and package history the earlier ones.
+// the entry's index; internal/persistence/DESIGN.md explains the consequences. Package store has
+// the recent versions, and package history the earlier ones.
 package mvcc
 
 import (

@@ -8,7 +8,7 @@ import (
 // Badger puts all versions of a key into one table, and builds a table in memory. While a slow
 // reader holds the GC watermark back, the versions of one key therefore need a bound,
 // History.KeyMemory. A large record counts only with its key, because it is stored as a blob. See
-// "Hot keys" in DESIGN.md.
+// "Hot keys" in internal/persistence/DESIGN.md.
 
 const (
 	// hotBuckets is the number of counters. Keys that share one are counted together.

@@ -10,7 +10,8 @@ import (
 )
 
 // An increment has the records that were written since an index, and the deletions. Badger knows
-// the recent deletions, and the history those of users' keys. See "Increments" in DESIGN.md.
+// the recent deletions, and the history those of users' keys. See "Increments" in
+// internal/persistence/DESIGN.md.
 //
 // snapshot.go chooses the source. Take an increment from index 100 to 200. If Badger still has all
 // versions after 100, pinChanges keeps them, and they are the increment. If it may have discarded

@@ -63,7 +63,7 @@ func (r *run) search(key []byte) (position int, found bool) {
 }
 
 // runCache has ranges of users' keys, so that lists need not step over old versions in Badger.
-// See "The cache of lists" in DESIGN.md.
+// See "The cache of lists" in internal/persistence/DESIGN.md.
 type runCache struct {
 	mu     sync.Mutex
 	runs   []*run // in order; they do not overlap

@@ -1,5 +1,6 @@
 // Package noise tells the repeated writes of programs from the changes that people look for. The
-// log hides noise, and a full history removes it first. DESIGN.md has the reasons for the rules.
+// log hides noise, and a full history removes it first. "Noise" in
+// internal/persistence/history/DESIGN.md has the reasons for the rules.
 //
 // A write is noise if it changes nothing, or if it is part of a busy streak: its author keeps
 // changing the key or its folder. But a write that replaces a quiet value is never noise, unless

@@ -10,8 +10,8 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/blobs"
 )
 
-// This file decides when blobs are collected, and how much garbage stays; see "Large records" in
-// DESIGN.md.
+// This file decides when blobs are collected, and how much garbage stays; see "Collection" in
+// internal/persistence/DESIGN.md.
 
 const (
 	// collectPoll is the time between two checks whether a collection is due, and collectRetryPause

@@ -27,7 +27,7 @@ func (r *sizedRecords) Next() (snapshot.Record, error) {
 	return snapshot.Record{Key: fmt.Appendf(nil, "kv:%08d%s", r.next, r.padding), Value: r.value, Version: 1}, nil
 }
 
-// These are the table and the rule of docs/guides/sizing.md.
+// These are the table and the rule of docs/sizing.md.
 func TestTheIndexesGrowWithTheLengthOfTheKeys(t *testing.T) {
 	for _, c := range []struct {
 		key, value int

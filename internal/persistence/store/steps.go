@@ -18,7 +18,7 @@ import (
 // its end. A small table with the keys "a" and "z" is above the whole engine, which is then on the
 // disk twice. Badger cannot give up a step, so one that does not fit blocks the engine until the
 // disk is enlarged. This file keeps the steps small; see "Compactions on a tight disk" in
-// DESIGN.md.
+// internal/persistence/DESIGN.md.
 
 const (
 	// padKeys deletions for each table limit a step of a compaction to stepTables tables.

@@ -1,5 +1,6 @@
 // Package acl decides what a token may do. It has the rules of policies and the decision; fsm
-// stores policies and tokens, and service/request checks each request.
+// stores policies and tokens, and service/request checks each request. See
+// internal/security/DESIGN.md.
 package acl
 
 import (

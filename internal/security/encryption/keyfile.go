@@ -1,6 +1,6 @@
 // Package encryption encrypts Konsul's data on disk: it manages master keys from a key file and
-// the data key of a data directory, and encrypts log entries and files. DESIGN.md says what is
-// protected and what is not.
+// the data key of a data directory, and encrypts log entries and files.
+// internal/security/DESIGN.md says what is protected and what is not.
 package encryption
 
 import (

@@ -54,7 +54,7 @@ func (m Monitor) Warnings() (all []string) {
 			verb = "expired"
 		}
 		text := fmt.Sprintf("the certificate %.100q in %s %s at %s: "+
-			"replace it ("+repository.URL+"docs/guides/alerts.md#konsulcertificateexpires)",
+			"replace it ("+repository.URL+"docs/monitoring.md#konsulcertificateexpires)",
 			s.First.Subject, s.Name, verb, s.First.NotAfter.UTC().Format(time.RFC3339))
 		all = append(all, text)
 	}

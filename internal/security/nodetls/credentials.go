@@ -1,5 +1,5 @@
 // Package nodetls implements TLS between the nodes of a cluster and authenticates them.
-// DESIGN.md describes the certificates and how credentials are replaced.
+// internal/security/DESIGN.md describes the certificates and how credentials are replaced.
 package nodetls
 
 import (

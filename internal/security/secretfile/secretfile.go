@@ -62,5 +62,5 @@ func Explain(err error) error {
 func mounted() string {
 	return fmt.Sprintf("with Docker, run chmod 640 on the host and add the file's group to the container (group_add); "+
 		"with Kubernetes, set defaultMode: 0440 and fsGroup: %d; "+
-		"see "+repository.URL+"docs/reference/security.md#files-with-secrets", os.Getgid())
+		"see "+repository.URL+"docs/security.md#files-with-secrets", os.Getgid())
 }

@@ -1,6 +1,6 @@
 // Package clustertime is the leader's part of cluster time, the clock by which records with a TTL
 // expire. Clock stamps the entries of the log, and Ticker proposes entries when deadlines pass. See
-// DESIGN.md.
+// "Cluster time" in raftstore/internal/DESIGN.md.
 package clustertime
 
 import (

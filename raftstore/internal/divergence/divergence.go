@@ -1,5 +1,6 @@
 // Package divergence detects that a node's data differs from that of the majority, which Raft
-// assumes to be impossible. LogMatch compares logs, and Comparison compares states. See DESIGN.md.
+// assumes to be impossible. LogMatch compares logs, and Comparison compares states. See
+// "Divergence" in raftstore/internal/DESIGN.md.
 package divergence
 
 import (
@@ -23,5 +24,5 @@ type Node struct {
 // undecided describes a difference between members for which there is no majority.
 func undecided(evidence string) error {
 	return fmt.Errorf("%s, and no majority of the voters agrees: start all members; see "+
-		repository.URL+"docs/guides/diverged-node.md", evidence)
+		repository.URL+"docs/repair.md#diverged-node", evidence)
 }

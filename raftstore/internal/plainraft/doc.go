@@ -2,5 +2,5 @@
 // that can lose data or return wrong data. A test passes while the library has that behavior. If it
 // fails after an upgrade, its message names the workaround that can go.
 //
-// See "Workarounds for Raft" in raftstore/DESIGN.md.
+// See "Workarounds for Raft" in docs/dependencies.md.
 package plainraft

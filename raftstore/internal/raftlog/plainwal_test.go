@@ -16,7 +16,7 @@ import (
 )
 
 // These tests show faults of raft-wal without Konsul's code. Each passes while its fault exists.
-// See "Workarounds for raft-wal" in DESIGN.md.
+// See "Workarounds for raft-wal" in docs/dependencies.md.
 
 func canGo(workaround string) string {
 	return "raft-wal no longer shows this fault, so this workaround can go: " + workaround

@@ -6,7 +6,7 @@ import (
 )
 
 // Request is a follower's request for a read index. It says enough about the follower to confirm
-// the leader; see "A follower confirms its leader" in the DESIGN.md of package raftstore.
+// the leader; see "A follower confirms its leader" in raftstore/DESIGN.md.
 //
 //	+----------+--------------+---+---------+
 //	| term (8) | directory id | 0 | address |   big endian

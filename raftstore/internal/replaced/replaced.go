@@ -1,5 +1,5 @@
 // Package replaced keeps the states that restores have replaced, so that a restore can be taken
-// back. See "Taking a restore back" in DESIGN.md of package restore.
+// back. See "Taking a restore back" in internal/backup/DESIGN.md.
 package replaced
 
 import (

@@ -1,5 +1,5 @@
 // Package staleness measures how old the state of a node may be. Stale reads report that time, and
-// may bound it. See "Reads" in DESIGN.md of package raftstore.
+// may bound it. See "Reads" in raftstore/DESIGN.md.
 package staleness
 
 import (

@@ -1,5 +1,5 @@
 // Package startup opens the files of a node and decides from where Raft continues. The log and the
-// snapshots are authoritative, the engine is a cache of them. See DESIGN.md of package raftstore.
+// snapshots are authoritative, the engine is a cache of them. See raftstore/DESIGN.md.
 package startup
 
 import (

@@ -8,7 +8,7 @@ import (
 )
 
 // This file lets a majority elect a leader although its nodes have different configurations. See
-// DESIGN.md, "Elections after a change of members".
+// raftstore/internal/transport/DESIGN.md, "Elections after a change of members".
 
 // commitPoll is how often a message that waits for a commit checks raft's commit index.
 const commitPoll = 5 * time.Millisecond

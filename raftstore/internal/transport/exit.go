@@ -9,7 +9,7 @@ import (
 )
 
 // This file replaces a leader whose process has exited, without waiting for the heartbeat timeout.
-// See DESIGN.md, "A leader that has exited".
+// See raftstore/internal/transport/DESIGN.md, "A leader that has exited".
 
 // stayConnected keeps an idle connection from this leader to a member, and replaces it as soon as
 // it breaks. That shows the member that this process runs, even if the member cannot connect to it.

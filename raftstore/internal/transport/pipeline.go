@@ -15,7 +15,8 @@ var (
 )
 
 // pipeline sends entries to a distant follower without waiting for each response. It handles only
-// success, and leaves everything else to Transport.AppendEntries; see "The pipeline" in DESIGN.md.
+// success, and leaves everything else to Transport.AppendEntries; see "The pipeline" in
+// raftstore/internal/transport/DESIGN.md.
 //
 // Raft calls AppendEntries and Close from the follower's goroutine, and reads Consumer in another.
 type pipeline struct {

@@ -10,7 +10,7 @@ import (
 )
 
 // This file keeps candidates from splitting the votes, which costs a further election. See
-// DESIGN.md, "One candidate at a time".
+// raftstore/internal/transport/DESIGN.md, "One candidate at a time".
 
 var errVoting = errors.New("refused: this node is taking part in another election")
 

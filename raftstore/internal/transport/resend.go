@@ -10,8 +10,8 @@ import (
 )
 
 // Raft repeats a failed snapshot within 10 s, and reads all of it each time, even if the follower
-// is down. This file delays the next attempt. See DESIGN.md, "A follower that cannot take a
-// snapshot".
+// is down. This file delays the next attempt. See raftstore/internal/transport/DESIGN.md, "A
+// follower that cannot take a snapshot".
 
 // Readiness is a follower's response to the question whether it could take a snapshot now.
 type Readiness byte

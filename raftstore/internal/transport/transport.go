@@ -1,5 +1,5 @@
 // Package transport carries Raft's messages between nodes, and records the acknowledgements of each
-// member. See DESIGN.md.
+// member. See raftstore/internal/transport/DESIGN.md.
 package transport
 
 import (
@@ -151,7 +151,7 @@ func New(o Options) *Transport {
 	t.inbound.open = map[raft.ServerID]int{}
 	t.NetworkTransport = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream: t.streams, MaxPool: maxPool, Timeout: ioTimeout, Logger: t.log,
-		// A pipeline must never be full; see DESIGN.md. Its channels are shorter by 2.
+		// A pipeline must never be full; see docs/dependencies.md. Its channels are shorter by 2.
 		MaxRPCsInFlight: MaxWindow + 2,
 	})
 	t.wg.Go(t.accept)

@@ -22,7 +22,7 @@ const (
 )
 
 // Window decides how many exchanges may be in flight together: as many as can wait for the network
-// without waiting for each other. See "Distant nodes" in DESIGN.md.
+// without waiting for each other. See "Distant nodes" in raftstore/internal/transport/DESIGN.md.
 //
 // For example, an exchange takes 50 ms, of which the round trip is 40 ms. The other 10 ms are work,
 // such as a sync. So five exchanges may overlap, and one should begin every 10 ms.

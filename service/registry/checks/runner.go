@@ -1,6 +1,6 @@
 // Package checks runs this member's share of the active checks of services and nodes, and
 // replicates changes of their status. A host agent runs its checks with it, too.
-// DESIGN.md has the details.
+// service/registry/DESIGN.md has the details.
 //
 // This package is not meant for other modules: its API may change in any release.
 package checks

@@ -1,5 +1,5 @@
 // Package reconcile keeps the records of the cluster's members up to date, and acts on the health
-// of nodes and checks: it ends sessions and deregisters instances. DESIGN.md has the details.
+// of nodes and checks: it ends sessions and deregisters instances. See service/registry/DESIGN.md.
 //
 // This package is not meant for other modules: its API may change in any release.
 package reconcile

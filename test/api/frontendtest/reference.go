@@ -63,11 +63,11 @@ func ReferenceHasExactlyThePermissions(t *testing.T, served []api.Route, selecte
 	require.Equal(t, routePermissions(served), documented)
 }
 
-// Reference returns the text of docs/reference/http-api.md and of the pages of its subjects. The
+// Reference returns the text of docs/http-api.md and of the pages of its subjects. The
 // test's package must be two directories below the root.
 func Reference(t *testing.T) string {
 	t.Helper()
-	paths, err := filepath.Glob("../../docs/reference/http-*.md")
+	paths, err := filepath.Glob("../../docs/http-*.md")
 	require.NoError(t, err)
 	var text strings.Builder
 	for _, path := range paths {

@@ -133,7 +133,7 @@ func TestBlockingQueriesMissNothing(t *testing.T) {
 // 5,000 blocking queries for keys and services take little memory and CPU time while nothing
 // changes.
 func BenchmarkIdleBlockingQueriesCostLittle(b *testing.B) {
-	// The bounds are a little above the measured use; bench/README.md has the larger figure.
+	// The bounds are a little above the measured use; docs/performance.md has the larger figure.
 	// A query takes the buffers of net/http and a stack of 8 KiB, or of 16 KiB for a list.
 	b.Run("on new connections", func(b *testing.B) { measureIdleQueries(b, false, 32_000) })
 	// Most clients first read the index. That fills the buffers, and leaves garbage.

@@ -20,7 +20,7 @@ import (
 	"github.com/neogan74/konsul/test/harness"
 )
 
-// The tests in this file follow "Replace the data key" in docs/guides/encryption.md.
+// The tests in this file follow "Replace the data key" in docs/encryption.md.
 
 const keyFileVariable = "KONSUL_ENCRYPTION_KEY_FILE"
 

@@ -16,7 +16,7 @@ import (
 )
 
 // Two of three volumes are rolled back. The third node stops serving, and the steps of
-// docs/guides/diverged-node.md repair it and read the write that only it has.
+// docs/repair.md#diverged-node repair it and read the write that only it has.
 func TestADivergedNodeIsRepaired(t *testing.T) {
 	harness.Parallel(t)
 	c := withIDs(t)

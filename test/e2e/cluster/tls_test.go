@@ -116,7 +116,7 @@ func setCertificate(t *testing.T, n *harness.Node, trusted ...*certstest.Authori
 }
 
 // The authority and the certificates of three nodes are replaced under load, as
-// docs/guides/node-certificates.md says.
+// docs/tls.md#node-certificates says.
 func TestCertificatesAreReplacedUnderLoad(t *testing.T) {
 	harness.Parallel(t)
 	old, next := certstest.New(t), certstest.New(t)

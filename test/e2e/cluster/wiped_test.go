@@ -67,7 +67,7 @@ func TestAVoterWithoutItsDataIsNotCountedAgain(t *testing.T) {
 	}
 	outside(t, n2, 3*time.Second, func() error { return nil })
 
-	// The procedure of docs/guides/members.md, "Replace a lost disk".
+	// The procedure of docs/members.md, "Replace a lost disk".
 	leave(t, n1, "n2")
 	n2.Restart()
 	n2.WaitReady(testkit.Timeout)

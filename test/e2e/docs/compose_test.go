@@ -29,7 +29,7 @@ func TestReadme(t *testing.T) {
 // maxLoss is the period before a disaster whose writes may be missing from the bucket.
 const maxLoss = 15 * time.Second
 
-// The drill follows docs/guides/compose.md under writes and locks. Between the blocks it causes the
+// The drill follows docs/compose.md under writes and locks. Between the blocks it causes the
 // disasters, and checks which writes have survived.
 func TestDrill(t *testing.T) {
 	p := newProject(t)
@@ -162,7 +162,7 @@ type project struct {
 
 func newProject(t *testing.T) *project {
 	t.Helper()
-	const guide = "docs/guides/compose.md"
+	const guide = "docs/compose.md"
 	p := &project{shell: startComposeShell(t), blocks: parsePage(guide, read(t, guide)).blocks}
 	// The page writes .env and secrets beside the compose files, so it needs a copy of them.
 	p.mustRun(`cp -R "$CHECKOUT/deploy" "$CHECKOUT/docker-compose.yml" .; use_compose "$PWD"`)

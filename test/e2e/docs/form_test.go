@@ -95,18 +95,18 @@ func TestDesignsNameTestsThatExist(t *testing.T) {
 		}
 	}
 	mention := regexp.MustCompile("`(Test[A-Z]\\w+)`")
-	for _, file := range files(t, `DESIGN\.md$`) {
+	for _, file := range files(t, `(DESIGN|docs/dependencies)\.md$`) {
 		for _, m := range mention.FindAllStringSubmatch(read(t, file), -1) {
 			assert.True(t, exists[m[1]], "%s names %s, which does not exist", file, m[1])
 		}
 	}
 }
 
-func TestTheIndexHasEveryPage(t *testing.T) {
-	const index = "docs/README.md"
+func TestTheReadmeListsEveryPage(t *testing.T) {
+	const index = "README.md"
 	linked := parsePage(index, read(t, index)).links()
 	for _, file := range files(t, `^docs/.*\.md$`) {
-		if file != index && !slices.Contains(linked, file) {
+		if !slices.Contains(linked, file) {
 			t.Errorf("%s does not link to %s", index, file)
 		}
 	}
@@ -131,7 +131,7 @@ func TestEveryBlockIsTestedOrSaysWhyNot(t *testing.T) {
 				ok = isExcerpt(b.text, read(t, b.argument))
 			}
 			if !ok {
-				t.Errorf("%s:%d: the %q block does not fit its mark %q %s; see test/e2e/docs/DESIGN.md",
+				t.Errorf("%s:%d: the %q block does not fit its mark %q %s; see test/DESIGN.md",
 					p.path, b.line, b.language, b.mark, b.argument)
 			}
 		}

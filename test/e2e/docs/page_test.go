@@ -1,5 +1,5 @@
 // Package docs tests the documents: it checks their links and their form, and with the build tag
-// e2e it runs their commands. DESIGN.md says how to write a page for it.
+// e2e it runs their commands. test/DESIGN.md says how to write a page for it.
 package docs
 
 import (
@@ -16,9 +16,8 @@ import (
 // root is the directory of the repository. All paths in this package are relative to it.
 const root = "../../.."
 
-// persistenceGuide has the commands of "BadgerDB Persistence", an external document that
-// docs/reference/guide-differences.md introduces.
-const persistenceGuide = "test/e2e/docs/testdata/guide.md"
+// singleNodeScript has the commands for a single node that no page has.
+const singleNodeScript = "test/e2e/docs/testdata/guide.md"
 
 // page is a Markdown file.
 type page struct {
@@ -125,11 +124,11 @@ func read(t *testing.T, path string) string {
 	return string(text)
 }
 
-// userPages returns the README, the pages of docs/ and persistenceGuide.
+// userPages returns the README, the pages of docs/ and singleNodeScript.
 func userPages(t *testing.T) []page {
 	t.Helper()
 	var pages []page
-	for _, path := range append(files(t, `^(README|docs/.*)\.md$`), persistenceGuide) {
+	for _, path := range append(files(t, `^(README|docs/.*)\.md$`), singleNodeScript) {
 		pages = append(pages, parsePage(path, read(t, path)))
 	}
 	return pages

@@ -1,4 +1,4 @@
-# The cluster and the checks for the rotation of the master key in docs/guides/encryption.md.
+# The cluster and the checks for the rotation of the master key in docs/encryption.md.
 
 # start_backed_up_cluster: starts n1 to n3 on three machines, with encryption.key and with
 # continuous backup to s3://backups/konsul.

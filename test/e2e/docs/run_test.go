@@ -78,9 +78,9 @@ var fillGoCaches = sync.OnceValue(func() error {
 		CGO_ENABLED=0 go -C examples build -trimpath ./...`, root)
 })
 
-func TestThePersistenceGuide(t *testing.T) {
+func TestTheScriptForASingleNode(t *testing.T) {
 	t.Parallel()
-	startShell(t, true).mustFollow(parsePage(persistenceGuide, read(t, persistenceGuide)))
+	startShell(t, true).mustFollow(parsePage(singleNodeScript, read(t, singleNodeScript)))
 }
 
 func TestAWrongPageFails(t *testing.T) {

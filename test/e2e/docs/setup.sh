@@ -1,5 +1,5 @@
 # Functions for the comments <!-- test: ... --> in the documents. They provide what a page
-# presupposes, such as a running node. DESIGN.md has the rules.
+# presupposes, such as a running node. test/DESIGN.md has the rules.
 
 # The pages must not depend on the machine's proxy, its S3 account or its umask.
 machine_no_proxy=${no_proxy:-$NO_PROXY}

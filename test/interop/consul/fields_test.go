@@ -29,7 +29,7 @@ type body struct {
 	// bases replaces base for the fields that need others.
 	bases map[string]string
 	// harmless fields have no effect, and ignoring them does not change which instance is found or
-	// healthy. docs/reference/consul.md lists those that have an effect in Consul.
+	// healthy. docs/consul.md lists those that have an effect in Consul.
 	refused, harmless string
 }
 

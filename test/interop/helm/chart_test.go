@@ -1,4 +1,4 @@
-// Package helm tests the chart in deploy/helm/konsul without Kubernetes. docs/guides/kubernetes.md
+// Package helm tests the chart in deploy/helm/konsul without Kubernetes. docs/kubernetes.md
 // says what these tests cover. They need root and helm on the PATH: `.ci/run helm`.
 package helm
 

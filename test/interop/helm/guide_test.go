@@ -17,7 +17,7 @@ var shellBlock = regexp.MustCompile("(?s)```sh\n(.*?)```")
 
 // blocks returns the blocks of commands below a heading of the guide.
 func (o *operator) blocks(heading string) (blocks []string) {
-	guide, err := os.ReadFile("../../../docs/guides/kubernetes.md")
+	guide, err := os.ReadFile("../../../docs/kubernetes.md")
 	require.NoError(o.t, err)
 	_, section, _ := strings.Cut(string(guide), "## "+heading+"\n")
 	section, _, _ = strings.Cut(section, "\n##")
@@ -97,7 +97,7 @@ func TestTheGuideRecoversFromALostMajority(t *testing.T) {
 	o.awaitLog(0, "waiting for 2 more node(s): seen konsul-0 (this node), konsul-1, konsul-2")
 	require.Zero(t, o.readyPods())
 	o.scale()
-	o.awaitLog(0, "docs/guides/lost-majority.md")
+	o.awaitLog(0, "docs/repair.md#lost-majority")
 	require.Zero(t, o.readyPods())
 
 	out := o.follow("Run offline commands", "Recover from a lost majority")

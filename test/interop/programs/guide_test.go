@@ -11,7 +11,7 @@ import (
 	"github.com/neogan74/konsul/test/harness"
 )
 
-// The first program of docs/guides/other-languages.md needs python3-consul2.
+// The first program of docs/other-languages.md needs python3-consul2.
 func TestAConsulLibraryFollowsAPrefix(t *testing.T) {
 	n := harness.Start(t, harness.Options{}).Leader()
 	env := []string{"PATH=" + os.Getenv("PATH"), "CONSUL_HTTP_ADDR=" + n.HTTP}

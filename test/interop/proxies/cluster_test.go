@@ -1,6 +1,6 @@
 // Package proxies runs Konsul's clients through real nginx, HAProxy and Varnish: `.ci/run proxies`.
-// It takes their settings from docs/guides/load-balancer.md. It also configures nginx as
-// docs/guides/pull.md does, which needs root. It needs Debian's nginx, haproxy, varnish, chromium,
+// It takes their settings from docs/load-balancer.md. It also configures nginx as
+// docs/files.md does, which needs root. It needs Debian's nginx, haproxy, varnish, chromium,
 // curl, nodejs and python3.
 package proxies
 

@@ -21,7 +21,7 @@ import (
 // scriptFailed is what kv pull reports after a failure of its command.
 const scriptFailed = "the command of --exec has failed"
 
-// webHost has nginx, and the unit and the script of docs/guides/pull.md. Its paths are below a
+// webHost has nginx, and the unit and the script of docs/files.md. Its paths are below a
 // directory of the test.
 type webHost struct {
 	*cluster
@@ -54,14 +54,14 @@ func newWebHost(t *testing.T) *webHost {
 	h.write("nginx.token", h.token(t, client.Rules{Keys: map[string]client.Level{"nginx/": "read"}}))
 	frame := strings.Replace(nginxFrame, "master_process off;", "", 1) // a reload needs the master
 	status := "server { listen " + h.status + "; return 204; }\n"
-	h.write("nginx.conf", fmt.Sprintf(frame, status+guide.Block(t, "pull.md", "include ")))
+	h.write("nginx.conf", fmt.Sprintf(frame, status+guide.Block(t, "files.md", "include ")))
 	h.write("nginx", "#!/bin/sh\nexec /usr/sbin/nginx -e stderr -c DIR/nginx.conf \"$@\"\n")
 	h.write("systemctl", systemctlStub)
 	h.write("install-nginx-files", h.script())
 	return h
 }
 
-func (h *webHost) script() string { return guide.Block(h.t, "pull.md", "#!/bin/sh") }
+func (h *webHost) script() string { return guide.Block(h.t, "files.md", "#!/bin/sh") }
 
 // write creates an executable file. A shell writes it, because a process that another test starts
 // meanwhile would inherit the open file, and Linux does not run a file that is open for writing.
@@ -75,7 +75,7 @@ func (h *webHost) write(name, text string) {
 // startUnit runs the command of the unit, with its variables and its directory.
 func (h *webHost) startUnit() (*harness.Process, output) {
 	h.t.Helper()
-	unit := h.local.Replace(guide.Block(h.t, "pull.md", "[Service]"))
+	unit := h.local.Replace(guide.Block(h.t, "files.md", "[Service]"))
 	env := []string{"PATH=" + h.dir + ":" + os.Getenv("PATH")}
 	var argv []string
 	for line := range strings.SplitSeq(strings.ReplaceAll(unit, "\\\n", " "), "\n") {

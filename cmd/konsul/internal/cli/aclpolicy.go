@@ -39,7 +39,7 @@ func policySet(f *kvFlags) *cobra.Command {
 			"  sessions: write\n\n" +
 			"The levels are deny, list, read and write. A name that ends in a slash is a\n" +
 			"prefix. The most specific rule decides, and anything without a rule is denied.\n" +
-			"See " + repository.URL + "docs/reference/policies.md.\n\n" +
+			"See " + repository.URL + "docs/tokens.md#policies.\n\n" +
 			"The command also translates Consul's rules, and warns if a rule allows less\n" +
 			"than in Consul.\n\n" + oldRulesHelp,
 		Example: "  konsul acl policy set app app.yaml\n" +

@@ -21,7 +21,7 @@ import (
 )
 
 // restoreEffects and wayBack or noWayBack precede every restore into a running cluster, and
-// gentlerWays its question. The duration is from "Large values" in bench/README.md.
+// gentlerWays its question. The duration is from "Bulk" in docs/performance.md.
 const (
 	restoreEffects = "Writes pause while the nodes switch to the backup: about 4 s for 250 MB.\nThe history ends. "
 	wayBack        = "For 7 days you can return to the replaced data as a whole.\n"
@@ -42,7 +42,7 @@ func backupRestore(f *kvFlags, keys *keyFile, offline LocalNode) *cobra.Command 
 		Long: "Replace all data of the cluster with a backup. SOURCE is a directory or\n" +
 			"s3://BUCKET/PREFIX, from which the command restores the newest state. You can\n" +
 			"also name files: a full backup, and then its increments in order. See\n" +
-			repository.URL + "docs/guides/restore.md.\n\n" +
+			repository.URL + "docs/backups.md#restore.\n\n" +
 			restoreEffects + wayBack + gentlerWays + "\n" +
 			"A restore prints the command that takes it back, which works through any node.\n" +
 			"The nodes keep the data of the last five restores, unless you drop the history.\n" +

@@ -39,7 +39,7 @@ func addConsulImport(cmd *cobra.Command, file *fileImport) {
 	cmd.Long += "\n\n" +
 		"With --from-consul, copy the keys, nodes, services and checks of a running\n" +
 		"Consul. See\n" +
-		repository.URL + "docs/guides/migration.md.\n" +
+		repository.URL + "docs/migration.md.\n" +
 		"The connection to Consul uses these variables:\n\n" +
 		"  CONSUL_HTTP_TOKEN_FILE, CONSUL_HTTP_TOKEN, CONSUL_HTTP_SSL, CONSUL_CACERT,\n" +
 		"  CONSUL_CLIENT_CERT, CONSUL_CLIENT_KEY, CONSUL_TLS_SERVER_NAME\n\n" +

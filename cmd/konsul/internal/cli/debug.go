@@ -38,7 +38,7 @@ func debugCommand() *cobra.Command {
 		Long: "Save the profiles, metrics, status and configuration of all nodes in a new\n" +
 			"archive, by default `konsul-debug-TIME.tar.gz`. The archive has addresses and\n" +
 			"paths, but no secrets, keys, values or logs. See\n" +
-			repository.URL + "docs/guides/slow-node.md.\n\n" +
+			repository.URL + "docs/overload.md#diagnose-a-slow-node.\n\n" +
 			"The command needs `cluster: write`, and works without a leader. If a node\n" +
 			"fails, `errors.txt` lists the missing files, and the exit status is still 0.\n" + memberHelp,
 		Example: "  konsul debug\n  konsul debug --seconds 30 --trace slow.tar.gz",

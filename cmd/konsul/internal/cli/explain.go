@@ -178,7 +178,7 @@ func advice(err error) string {
 
 // proxyAdvice says what to do if a proxy may have caused e; "" otherwise, or if e is nil.
 func proxyAdvice(e *client.Error) string {
-	const guide = "; see " + repository.URL + "docs/guides/load-balancer.md"
+	const guide = "; see " + repository.URL + "docs/load-balancer.md"
 	switch {
 	case e == nil || e.Proxy == "":
 		return ""

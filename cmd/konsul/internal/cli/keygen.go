@@ -25,9 +25,9 @@ func keygenCommand() *cobra.Command {
 		Long: "Generate a key for encryption at rest. The command writes it to standard\n" +
 			"output, or to a new FILE that only its owner can read. Keep a copy: without\n" +
 			"the key the data is lost. To use or replace a key, see\n" +
-			repository.URL + "docs/guides/encryption.md.\n\n" +
+			repository.URL + "docs/encryption.md.\n\n" +
 			"With --cluster, generate the secret with which nodes authenticate each other.\n" +
-			"See " + repository.URL + "docs/guides/node-tls.md.",
+			"See " + repository.URL + "docs/tls.md#tls-between-nodes.",
 		Example: "  konsul keygen konsul.key\n  konsul agent --persistence-encryption-key-file konsul.key\n" +
 			"  konsul keygen --cluster cluster.key",
 		Args: args(0, 1),

@@ -43,7 +43,7 @@ func kvApply(f *kvFlags, node LocalNode) *cobra.Command {
 			"JSON file, a backup, or `-`. The command prints the difference, asks for\n" +
 			"confirmation if standard input is a terminal, writes the keys that differ, and\n" +
 			"prints an undo command. See\n" +
-			repository.URL + "docs/guides/configuration-from-git.md.\n\n" +
+			repository.URL + "docs/files.md#apply-a-file.\n\n" +
 			"In a directory, the path of each file is a key. The file's bytes are the\n" +
 			"value, including a final newline. The command leaves out hidden files and the\n" +
 			"leftovers of editors and file managers, names them, and does not prune their\n" +

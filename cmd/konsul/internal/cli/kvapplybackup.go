@@ -18,7 +18,7 @@ const applyBackupHelp = "With --backup, the keys below PREFIX come back from a b
 	"that they had left, but no lock. Keys that were to end with a session are\n" +
 	"omitted. The values are not parsed, and are shown only on a terminal or with\n" +
 	"--show-stored. See\n" +
-	repository.URL + "docs/guides/undo.md."
+	repository.URL + "docs/history.md#use-a-backup."
 
 // registerBackup adds the flags for a backup as the source.
 func (a *applyCommand) registerBackup(cmd *cobra.Command) {

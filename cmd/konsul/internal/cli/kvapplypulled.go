@@ -21,7 +21,7 @@ const applyPulledHelp = "If `kv pull` has written SOURCE from the same cluster a
 	"writes only the files that you have changed since, and keeps the changes of\n" +
 	"others. If a file and its key have both changed, it writes nothing and exits\n" +
 	"with 1. --overwrite makes the prefix equal to the files instead. See\n" +
-	repository.URL + "docs/guides/pull.md.\n\n"
+	repository.URL + "docs/files.md#pull-edit-and-apply.\n\n"
 
 // maxMergeNamed bounds the keys that a message about a merge names.
 const maxMergeNamed = 10

@@ -25,7 +25,7 @@ func kvCopy(f *kvFlags) *cobra.Command {
 		Long: "Copy the keys of SOURCE to DESTINATION, as one change. The command prints the\n" +
 			"difference, asks for confirmation on a terminal, writes the keys that differ,\n" +
 			"and prints an undo command. See\n" +
-			repository.URL + "docs/guides/copy.md.\n\n" +
+			repository.URL + "docs/editing.md#copy-or-promote.\n\n" +
 			"A SOURCE that ends with a slash is a folder, and any other is one key. If only\n" +
 			"DESTINATION ends with a slash, the key goes into that folder. One folder must\n" +
 			"not contain the other. If SOURCE has no key, the exit status is 3.\n\n" +

@@ -33,7 +33,7 @@ const pullHelp = "Write each key below PREFIX to a file in DIR. This is the inve
 	"`kv apply`: the rest of the key is the path, and the value is the content. The\n" +
 	"command replaces only the files that differ, each in one step. An outage, a\n" +
 	"refused token or a full disk leaves the files as they are. See\n" +
-	repository.URL + "docs/guides/pull.md.\n\n" +
+	repository.URL + "docs/files.md#pull-a-prefix.\n\n" +
 	"With --watch, the command keeps DIR current until it gets SIGINT or SIGTERM. It\n" +
 	"reports errors and keeps trying.\n\n" +
 	"--exec runs a shell command after files have changed, when all of them are\n" +

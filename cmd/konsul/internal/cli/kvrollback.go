@@ -19,7 +19,7 @@ func kvRollback(f *kvFlags) *cobra.Command {
 		Long: "Return keys to an earlier state: restore deleted keys, revert changed keys and\n" +
 			"delete newer keys, whoever has written them. To revert only one change, use\n" +
 			"`konsul kv undo`. See\n" +
-			repository.URL + "docs/guides/undo.md.\n\n" +
+			repository.URL + "docs/history.md#roll-back-a-prefix.\n\n" +
 			"The command lists the keys with the changes that it replaces, asks for\n" +
 			"confirmation on a terminal, and prints an undo command.\n\n" +
 			"It does not write locked, ephemeral or expired keys. If another client changes\n" +

@@ -23,7 +23,7 @@ func kvUndo(f *kvFlags) *cobra.Command {
 		Long: "Revert the change with this index in `konsul kv log`, or only the named keys of\n" +
 			"it. On a terminal the command shows the keys and asks for confirmation. It needs\n" +
 			"write permission only for these keys. See\n" +
-			repository.URL + "docs/guides/undo.md.\n\n" +
+			repository.URL + "docs/history.md#undo-a-change.\n\n" +
 			"If the log marks the change with 'independent writes', you must name keys. Such\n" +
 			"writes share an index only because a program sent them at the same time.\n\n" +
 			"An undo never discards a later value. If one of the keys has changed since or\n" +

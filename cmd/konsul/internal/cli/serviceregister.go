@@ -33,7 +33,7 @@ func serviceRegister(shared *kvFlags) *cobra.Command {
 			"it is lost. Its default id is then ADDRESS:PORT, which other commands such as\n" +
 			"`konsul service check` need as --id.\n\n" +
 			"The members of the cluster run the HTTP, TCP and gRPC checks. See\n" +
-			repository.URL + "docs/concepts/health.md.",
+			repository.URL + "docs/services.md#checks.",
 		Example: "  konsul service register web --address 10.0.0.7 --port 80 --tag primary --meta zone=a\n" +
 			"  konsul service register web --id web-2 --address 10.0.0.8 --port 80 --ttl 30s\n" +
 			"  konsul service register web --address 10.0.0.7 --port 80 --check-http http://10.0.0.7/health " +

@@ -1,5 +1,6 @@
 // Package kvdir keeps a directory equal to the keys of a prefix, for `konsul kv pull`. The names of
-// keys are untrusted, and so are the entries of the directory. DESIGN.md has the invariants.
+// keys are untrusted, and so are the entries of the directory.
+// cmd/konsul/internal/kvdir/DESIGN.md has the invariants.
 package kvdir
 
 import (

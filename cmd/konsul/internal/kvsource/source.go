@@ -1,5 +1,5 @@
 // Package kvsource reads the keys for `konsul kv apply` from a directory, from a YAML or JSON
-// document, from an export, or from a backup. docs/reference/cli.md has the rules.
+// document, from an export, or from a backup. docs/cli.md has the rules.
 //
 // A source may come from a pull request, and the command prints its values. So reading is bounded
 // in time and memory, and does not follow symbolic links to other files of the machine.

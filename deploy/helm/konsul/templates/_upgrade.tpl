@@ -27,9 +27,9 @@ A pod that is ready is also a member, so the check refuses to scale it away. */}
   {{- if not (include "konsul.isReady" (lookup "v1" "Pod" $.Release.Namespace $pod)) -}}
     {{- $down = append $down $pod -}}
   {{- else if ge $i $replicas -}}
-    {{- fail (printf "replicas=%d would stop %s, which is still a member: keep the number of replicas, or run `konsul cluster leave %s` and wait until the pod is not ready; see https://github.com/neogan74/konsul/blob/main/docs/guides/kubernetes.md#scale" $replicas $pod $pod) -}}
+    {{- fail (printf "replicas=%d would stop %s, which is still a member: keep the number of replicas, or run `konsul cluster leave %s` and wait until the pod is not ready; see https://github.com/neogan74/konsul/blob/main/docs/kubernetes.md#scale" $replicas $pod $pod) -}}
   {{- else if and $ignoresDownPods $down (ge (len $down) $tolerance) -}}
-    {{- fail (printf "the upgrade could stop the majority, because Kubernetes would restart %s while these pods are not ready: %s; repair them first, or set updateStrategy.type=OnDelete; see https://github.com/neogan74/konsul/blob/main/docs/guides/kubernetes.md#update" $pod (join ", " $down)) -}}
+    {{- fail (printf "the upgrade could stop the majority, because Kubernetes would restart %s while these pods are not ready: %s; repair them first, or set updateStrategy.type=OnDelete; see https://github.com/neogan74/konsul/blob/main/docs/kubernetes.md#update" $pod (join ", " $down)) -}}
   {{- end -}}
 {{- end -}}
 {{- end -}}

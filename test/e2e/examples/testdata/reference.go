@@ -1,5 +1,4 @@
-// Reference uses each type, function and error text of the API reference of "BadgerDB
-// Persistence", an external document that docs/reference/guide-differences.md introduces.
+// Reference uses each type, function and error text of the embedded store that programs rely on.
 package main
 
 import (

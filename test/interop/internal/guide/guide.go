@@ -1,4 +1,4 @@
-// Package guide reads the examples of docs/guides, so that tests run what users copy.
+// Package guide reads the examples of docs/, so that tests run what users copy.
 package guide
 
 import (
@@ -19,7 +19,7 @@ func Block(t *testing.T, file, text string) string {
 	dir, err := os.Getwd() // a test runs in the directory of its package
 	require.NoError(t, err)
 	root := dir[:strings.LastIndex(dir, "/test/interop/")]
-	page, err := os.ReadFile(filepath.Join(root, "docs/guides", file))
+	page, err := os.ReadFile(filepath.Join(root, "docs", file))
 	require.NoError(t, err)
 	for _, match := range codeBlock.FindAllStringSubmatch(string(page), -1) {
 		if strings.Contains(match[1], text) {

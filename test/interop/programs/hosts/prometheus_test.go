@@ -19,7 +19,7 @@ import (
 	"github.com/neogan74/konsul/test/interop/internal/guide"
 )
 
-// Prometheus has the job of docs/guides/monitoring.md. It discovers and scrapes the instances of a
+// Prometheus has the job of docs/monitoring.md. It discovers and scrapes the instances of a
 // service, also while its first name server is down. It uses DNS, because Debian builds it without
 // consul_sd_configs.
 func TestPrometheusDiscoversServices(t *testing.T) {
