@@ -27,6 +27,7 @@ func TestStepsContinueAndListAllFailures(t *testing.T) {
 	assert.Error(t, err)
 	assert.Equal(t, `FAILED echo '--- FAIL: TestA'; echo details; false
  --- FAIL: TestA
+ details
 ok true
 FAILED exit 2
 NOT RUN exit 77
