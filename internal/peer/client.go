@@ -113,7 +113,7 @@ func (c *Client) link(to target) (*link, error) {
 	}
 	l := c.links[to]
 	if l == nil {
-		l = &link{target: to}
+		l = &link{target: to, pauses: sleep.Backoff{First: minBackoff, Limit: maxBackoff}}
 		c.links[to] = l
 	}
 	return l, nil
@@ -124,14 +124,14 @@ func (c *Client) link(to target) (*link, error) {
 type link struct {
 	target
 
-	mu       sync.Mutex
-	conn     *clientConn
-	retired  []*clientConn // outdated; they end when their requests do
-	dialing  chan struct{}
-	lastErr  error
-	retryAt  time.Time
-	failures int // of dials, in a row
-	closed   bool
+	mu      sync.Mutex
+	conn    *clientConn
+	retired []*clientConn // outdated; they end when their requests do
+	dialing chan struct{}
+	lastErr error
+	retryAt time.Time
+	pauses  sleep.Backoff // after failed dials
+	closed  bool
 }
 
 // connection returns the live connection or dials one. Concurrent callers share the dial.
@@ -190,13 +190,11 @@ func (l *link) dial(d *Dialer, done chan struct{}) {
 		return
 	}
 	if err != nil {
-		b := sleep.Backoff{First: minBackoff, Limit: maxBackoff}
-		l.retryAt = time.Now().Add(b.At(l.failures))
-		l.failures++
+		l.retryAt = time.Now().Add(l.pauses.Next())
 		l.lastErr = err
 		return
 	}
-	l.failures = 0
+	l.pauses.Reset()
 	l.lastErr = nil
 	l.retryAt = time.Time{}
 	if l.conn != nil && !l.conn.dead() {
