@@ -226,14 +226,23 @@ func (s *Log) DeleteRange(from, to uint64) error {
 	return nil
 }
 
-// remove removes entries after the sync in progress, which may use one of their files.
+// remove removes entries after the sync in progress, which may use one of their files. Appends
+// continue while it deletes the files.
 func (s *Log) remove(from, to uint64) error {
 	s.writing.Lock()
-	defer s.writing.Unlock()
-	if err := s.Flush.All(); err != nil {
-		return err
+	files, err := s.deleter.postpone(func() error {
+		if err := s.Flush.All(); err != nil {
+			return err
+		}
+		return s.raw().DeleteRange(from, to)
+	})
+	s.writing.Unlock()
+	for _, path := range files {
+		if err := s.deleter.deleteNow(path); err != nil {
+			s.Logger.Error("an old segment could not be deleted; the next start tries again", "error", err)
+		}
 	}
-	return s.raw().DeleteRange(from, to)
+	return err
 }
 
 // SetAsyncSync sets the function that reports which batches may be synced after StoreLogs returns.

@@ -22,10 +22,12 @@ import (
 //   - It uses fdatasync.
 //   - A sync counts only if the file can be read afterwards (inService).
 //   - A file whose space cannot be reserved is removed.
+//   - It can delete a file later (deleter).
 //   - It reads less for a short entry (readFrame).
 type walFS struct {
-	sync  bool
-	flush *Flusher
+	sync    bool
+	flush   *Flusher
+	deleter *deleter
 	// batch returns the first entry of the batch being written; ended is called after its sync.
 	batch func() uint64
 	ended func(error)
@@ -68,15 +70,7 @@ func (v *walFS) Create(dir, name string, size uint64) (types.WritableFile, error
 }
 
 // Delete implements types.VFS.
-func (v *walFS) Delete(dir, name string) error {
-	if err := os.Remove(filepath.Join(dir, name)); err != nil {
-		return err
-	}
-	if !v.sync {
-		return nil
-	}
-	return filesys.Sync(dir)
-}
+func (v *walFS) Delete(dir, name string) error { return v.deleter.delete(filepath.Join(dir, name)) }
 
 // OpenReader implements types.VFS.
 func (v *walFS) OpenReader(dir, name string) (types.ReadableFile, error) {
