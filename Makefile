@@ -45,7 +45,7 @@ test-e2e: build ## real processes: clusters, the command line, examples, documen
 	go test -C examples ./...
 	go test -tags e2e -short -count=1 -p 1 -timeout 30m ./test/e2e/... ./test/compat
 
-test-all: ## what CI runs every night; needs root and 2 to 3 hours. `.ci/run help` lists the suites
+test-all: ## what CI runs every night; needs root and 3 to 4 hours. `.ci/run help` lists the suites
 	.ci/run all
 
 simulate: ## whole nodes under random faults for the time FOR; SEED=N repeats a seed, FAULTS=a,b selects faults

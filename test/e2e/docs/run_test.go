@@ -83,6 +83,19 @@ func TestTheScriptForASingleNode(t *testing.T) {
 	startShell(t, true).mustFollow(parsePage(singleNodeScript, read(t, singleNodeScript)))
 }
 
+// The README offers `go install`, which links the program without the flags of the Makefile.
+func TestTheProgramOfGoInstall(t *testing.T) {
+	t.Parallel()
+	s := startShell(t, true)
+	require.NoError(t, fillGoCaches())
+	program, err := s.script(`use_module_cache; export GOBIN=$PWD/installed
+		go -C "$CHECKOUT" install ./cmd/konsul
+		PATH=$GOBIN:$PATH; command -v konsul`)
+	require.NoError(t, err)
+	require.Contains(t, program, "/installed/konsul")
+	s.mustFollow(parsePage(singleNodeScript, read(t, singleNodeScript)))
+}
+
 func TestAWrongPageFails(t *testing.T) {
 	for name, c := range map[string]struct{ text, want string }{
 		"other output":         {"```console\n$ echo a\na\n$ echo b\nc\n```\n", "page:4:"},
