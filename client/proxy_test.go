@@ -103,6 +103,7 @@ func TestALoadBalancerReportsItsOwnFailure(t *testing.T) {
 // The proxy responds and closes the connection while the client is sending. The client may notice
 // either first, so the test makes many uploads.
 func TestARefusalDuringAnUploadIsReported(t *testing.T) {
+	testkit.Long(t)
 	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		conn, _, _ := http.NewResponseController(w).Hijack()
 		io.WriteString(conn, "HTTP/1.1 413 Request Entity Too Large\r\nContent-Length: 0\r\n\r\n")

@@ -276,6 +276,7 @@ func TestBatchesInFlightAreBounded(t *testing.T) {
 }
 
 func TestLargeValuesBetweenRegionsWaitForOneRoundTrip(t *testing.T) {
+	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		leader := inRegions(t, 3).Leader()
 		value := strings.Repeat("v", 160<<10) // 2.2 MB in a round trip
@@ -289,6 +290,7 @@ func TestLargeValuesBetweenRegionsWaitForOneRoundTrip(t *testing.T) {
 
 // With one MiB for each round trip, it would never catch up with a leader that commits four.
 func TestADistantFollowerCatchesUpInGrowingParts(t *testing.T) {
+	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		c := inRegions(t, 3, func(_ int, cfg *raftstore.Config) { cfg.MaxAppendEntries = 20 })
 		leader, slow := c.Leader(), c.Followers()[0]
@@ -323,6 +325,7 @@ func TestADistantFollowerSeesACommitWhileLaterWritesAreInFlight(t *testing.T) {
 }
 
 func TestBatchesOverlapOnlyWhileTheNodesAreDistant(t *testing.T) {
+	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		var latency atomic.Int64
 		c := raftstoretest.New(t, 3, func(_ int, cfg *raftstore.Config) {

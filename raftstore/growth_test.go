@@ -90,6 +90,7 @@ func behindASnapshot(t *testing.T) (c *raftstoretest.Cluster, follower *raftstor
 }
 
 func TestASnapshotIsNotReadForAFollowerThatCannotTakeIt(t *testing.T) {
+	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		c, follower, attempts := behindASnapshot(t)
 		leader := c.Leader()

@@ -219,6 +219,7 @@ func TestARestoreBeginsANewHistory(t *testing.T) {
 }
 
 func TestTheLossOfQuietChangesIsLoggedOnceAndMeasured(t *testing.T) {
+	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		log := &testkit.Log{}
 		n := raftstoretest.New(t, 1, func(_ int, c *raftstore.Config) {

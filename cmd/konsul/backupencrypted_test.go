@@ -16,6 +16,7 @@ import (
 
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/internal/security/encryption"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // encryptedNode starts a node that encrypts its data, and has the key color with the value blue.
@@ -81,6 +82,7 @@ func TestEveryDownloadOfAnEncryptedNodeIsEncrypted(t *testing.T) {
 }
 
 func TestAClusterRestoresItsEncryptedBackupsForACommandWithoutTheKey(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	n, key := encryptedNode(t)
 	full, increment := filepath.Join(t.TempDir(), "full.snap"), filepath.Join(t.TempDir(), "increment.snap")

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // etcdKey returns an element of a dump. Like etcd, it omits an empty value.
@@ -43,6 +45,7 @@ func TestAnImportReadsTheDumpOfEtcd(t *testing.T) {
 }
 
 func TestADumpOfEtcdThatLacksDataChangesNothing(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	i := newImportTest(t)
 	i.exits("kv put a old", 0, "")

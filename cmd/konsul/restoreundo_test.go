@@ -11,6 +11,7 @@ import (
 
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/security/encryption"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // printedUndo returns the arguments of the undo that a restore has printed.
@@ -30,6 +31,7 @@ func mustRun(t *testing.T, args ...string) string {
 }
 
 func TestARestorePrintsItsUndo(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	dir := t.TempDir()
 	require.NoError(t, os.WriteFile(dir+"/data.key", []byte(encryption.NewKeyLine()), 0o600))
@@ -74,6 +76,7 @@ func TestARestorePrintsItsUndo(t *testing.T) {
 }
 
 func TestTheUndoOfARestoreReturnsOnlyTheTokensThatItHasReplaced(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	dir := t.TempDir()
 	require.NoError(t, os.WriteFile(dir+"/cluster.key", []byte(encryption.NewKeyLine()), 0o600))

@@ -74,6 +74,7 @@ func saveAll(t *testing.T, files map[string]string, convert func(text string) st
 // A node and the commands get all their files in one form. The node starts only with its
 // configuration, and a request needs the token, the authority and the certificates of both sides.
 func TestEveryKindOfFileWorksInEveryForm(t *testing.T) {
+	testkit.Long(t)
 	files := userFiles(t)
 	cleanKey := tempFile(t, files["data.key"])
 	for form := range testkit.TextForms("") {

@@ -87,6 +87,7 @@ func TestExportAndImport(t *testing.T) {
 
 // TestImportConsulsExport reads what `consul kv export` writes.
 func TestImportConsulsExport(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	c := servertest.New(t)
 	at := "--http-addr=" + c.Addr()

@@ -18,6 +18,7 @@ import (
 	"github.com/neogan74/konsul/cluster"
 	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/service"
@@ -228,6 +229,7 @@ func (largeCluster) TakeSnapshot(ctx context.Context) (uint64, error) {
 }
 
 func TestTheTimeForADigestOrASnapshotGrowsWithTheState(t *testing.T) {
+	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		s := apitest.Start(t, apitest.Config{}, largeNode{apitest.NewLocal(t)}, largeCluster{apitest.SomeCluster()})
 		s.Put("/kv/a", "1").Want(200)

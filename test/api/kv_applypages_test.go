@@ -17,11 +17,13 @@ import (
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/service"
 )
 
 func TestAnApplyOfMoreItemsThanARequestTakesIsOneChange(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	s, l := apitest.StartLocal(t)
 	l.BeginLargeChange()
@@ -110,6 +112,7 @@ func TestAPageContinuesOnlyAnUnfinishedChangeOfItsAuthor(t *testing.T) {
 }
 
 func TestAnApplyWithinTheLimitsOfARequestHasNoPages(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	node, err := url.Parse(s.URL)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 var (
@@ -34,6 +35,7 @@ func TestMergeEqualsGitOnRealCommits(t *testing.T) {
 }
 
 func TestMergeEqualsGitOnGeneratedCommits(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	const commits = 30
 	repo := newGitRepo(t)

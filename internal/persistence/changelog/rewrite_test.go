@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/internal/persistence/keys"
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
@@ -69,6 +70,7 @@ func TestManyThinnedSegmentsAreMergedInsteadOfRemoved(t *testing.T) {
 }
 
 func TestAStartTakesTheOldFilesOrTheNewOnes(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	for remaining := range 8 {
 		n := newThinnedNode(t)

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/neogan74/konsul/internal/snapshot"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // numberedRecords is a state with records of 1 KiB.
@@ -73,6 +74,7 @@ func bytesFromDisk(t testing.TB) int64 {
 // A large store keeps few bytes in memory for each record, and a cold get reads one block, or two
 // if its key begins a block. The kernel by itself would read 128 KiB or more around it.
 func TestALargeStoreHasSmallIndexesAndReads(t *testing.T) {
+	testkit.Long(t)
 	const records, gets = 300_000, 100
 	for name, key := range map[string][]byte{"plain": nil, "encrypted": randomBytes(1, 32)} {
 		t.Run(name, func(t *testing.T) {

@@ -81,6 +81,7 @@ func TestARestorePromisesAWayBackOnlyIfEveryMemberKeepsIt(t *testing.T) {
 }
 
 func TestARestoreWithoutAResponseNamesTheWrongPort(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	at := handler(t, func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) })
 	o := run(t, "", "backup", "restore", at, "--yes", "--on-node", "x")
@@ -90,6 +91,7 @@ func TestARestoreWithoutAResponseNamesTheWrongPort(t *testing.T) {
 }
 
 func TestAnInterruptedRestoreSaysThatItMayContinue(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	ctx, interrupt := context.WithCancel(t.Context())
 	defer interrupt()

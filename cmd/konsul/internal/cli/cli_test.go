@@ -713,6 +713,7 @@ func timesOut(t testing.TB, args string) {
 }
 
 func TestWrongPorts(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	n := newNode(t, map[string]string{})
 	o := run(t, "", "kv", "put", "k", "v", "--http-addr", strings.Replace(n.URL, "http:", "https:", 1))
